@@ -22,62 +22,70 @@ mod search;
 mod sessions;
 mod webauthn;
 
-pub use listen::{check, serve};
+pub use listen::register;
 
-use crate::node::Node;
-use response::{ApiError, ApiResult, parse_body};
-use serde_json::json;
+use crate::bundles::Bundles;
+use crate::process::Process;
+use crate::search::Search;
+use response::{ApiError, ApiResult, Empty, encode, parse_body};
 use sessions::{ConsoleUser, Sessions};
 use std::sync::Arc;
+use tally_channel::Channel;
+use tally_channel::console::Settings;
+use tally_domain::NodeName;
 
 /// The console of one node.
 struct Console {
-    node: Arc<Node>,
+    node: Channel,
+    name: NodeName,
+    bundles: Arc<Bundles>,
+    search: Arc<Search>,
+    process: Arc<Process>,
+    settings: Settings,
     sessions: Sessions,
     inbox: inbox::Inbox,
 }
 
-/// Answers a call that needs a log-in.
-async fn call(console: &Console, user: ConsoleUser, name: &str, body: &[u8]) -> ApiResult {
-    let node = &console.node;
+/// Answers a call that needs a log-in, in JSON.
+async fn call(console: &Arc<Console>, user: &ConsoleUser, name: &str, body: &[u8]) -> ApiResult<String> {
     match name {
-        "overview" => overview::summary(node, &user),
-        "outflow" => overview::outflow(node, user, parse_body(body)?).await,
-        "limit_use" => overview::limit_use(node, &user),
-        "waiting" => pending::list(node, &console.inbox, &user, parse_body(body)?).await,
-        "request" => pending::get(node, &user, parse_body(body)?).await,
-        "say" => pending::submit_decisions(node, &user, parse_body(body)?).await,
-        "cancel" => pending::cancel(node, &user, parse_body(body)?).await,
-        "denial" => denial::explain(node, &user, parse_body(body)?).await,
-        "proof_offer" => proof::offer(node, &user, parse_body(body)?).await,
-        "proof" => proof::download(node, &user, parse_body(body)?).await,
-        "search" => search::search(node, user, parse_body(body)?).await,
-        "choices" => search::choices(node, user).await,
-        "csv" => search::csv(node, user, parse_body(body)?).await,
-        "report" => search::report(node, user, parse_body(body)?).await,
-        "report_file" => search::report_file(node, user, parse_body(body)?).await,
-        "rules" => rules::active_bundle(node, &user),
-        "policy_files" => rules::active_files(node, &user),
-        "payees" => rules::search_payees(&user, parse_body(body)?),
-        "proposals" => rules::vetoable(node, &user),
-        "draft" => drafts::check(node, user, parse_body(body)?).await,
-        "renewal" => renewal::prepare(node, user, parse_body(body)?).await,
-        "replay" => drafts::replay(node, user, parse_body(body)?).await,
-        "sign" => drafts::sign(node, user, parse_body(body)?).await,
-        "nodes" => nodes::status(node, &user),
-        "operations" => nodes::operations(node, &user).await,
-        "freezable" => nodes::find_keys(node, &user, parse_body(body)?),
-        "freezers" => nodes::to_freeze(node, &user, parse_body(body)?),
-        "unfreeze" => nodes::unfreeze(node, &user, parse_body(body)?).await,
-        "stop" => nodes::freeze_or_veto(node, &user, parse_body(body)?).await,
-        "keys" => keys::list(node, &user, &parse_body(body)?),
-        "key" => keys::get(node, &user, &parse_body(body)?),
-        "derive" => keys::derive(node, &user, &parse_body(body)?),
-        "cards" => cards::list(node, &user, &parse_body(body)?),
-        "forwards" => cards::forwards(node, &user, parse_body(body)?).await,
+        "overview" => encode(overview::summary(console, user).await?),
+        "outflow" => encode(overview::outflow(console, user, parse_body(body)?).await?),
+        "limit_use" => encode(overview::limit_use(console, user).await?),
+        "waiting" => encode(pending::list(console, user, parse_body(body)?).await?),
+        "request" => encode(pending::get(console, user, parse_body(body)?).await?),
+        "say" => encode(pending::submit_decisions(console, user, parse_body(body)?).await?),
+        "cancel" => encode(pending::cancel(console, user, parse_body(body)?).await?),
+        "denial" => encode(denial::explain(console, user, parse_body(body)?).await?),
+        "proof_offer" => encode(proof::offer(console, user, parse_body(body)?).await?),
+        "proof" => encode(proof::download(console, user, parse_body(body)?).await?),
+        "search" => encode(search::search(console, user, parse_body(body)?).await?),
+        "choices" => encode(search::choices(console, user).await?),
+        "csv" => encode(search::csv(console, user, parse_body(body)?).await?),
+        "report" => encode(search::report(console, user, parse_body(body)?).await?),
+        "report_file" => encode(search::report_file(console, user, parse_body(body)?).await?),
+        "rules" => encode(rules::active_bundle(console, user).await?),
+        "policy_files" => encode(rules::active_files(console, user)?),
+        "payees" => encode(rules::search_payees(user, parse_body(body)?)?),
+        "proposals" => encode(rules::vetoable(console, user).await?),
+        "draft" => encode(drafts::check(console, user, parse_body(body)?).await?),
+        "renewal" => encode(renewal::prepare(console, user, parse_body(body)?).await?),
+        "replay" => encode(drafts::replay(console, user, parse_body(body)?).await?),
+        "sign" => encode(drafts::sign(console, user, parse_body(body)?).await?),
+        "nodes" => encode(nodes::status(console, user).await?),
+        "operations" => encode(nodes::operations(console, user).await?),
+        "freezable" => encode(nodes::find_keys(console, user, parse_body(body)?).await?),
+        "freezers" => encode(nodes::to_freeze(console, user, parse_body(body)?).await?),
+        "unfreeze" => encode(nodes::unfreeze(console, user, parse_body(body)?).await?),
+        "stop" => encode(nodes::freeze_or_veto(console, user, parse_body(body)?).await?),
+        "keys" => encode(keys::list(console, user, parse_body(body)?).await?),
+        "key" => encode(keys::get(console, user, parse_body(body)?).await?),
+        "derive" => encode(keys::derive(console, user, parse_body(body)?).await?),
+        "cards" => encode(cards::list(console, user, parse_body(body)?).await?),
+        "forwards" => encode(cards::forwards(console, user, parse_body(body)?).await?),
         "logout" => {
-            console.sessions.log_out(&user);
-            Ok(json!({}))
+            console.sessions.log_out(user);
+            encode(Empty {})
         }
         _ => Err(ApiError::NoSuchCall),
     }

@@ -8,32 +8,27 @@
 mod files;
 mod review;
 
-use super::response::{ApiError, ApiResult, Bytes, run_blocking};
+use super::Console;
+use super::response::{ApiError, ApiResult, Bytes};
 use super::rules::FileTexts;
 use super::sessions::ConsoleUser;
 use super::webauthn::PasskeyResponse;
 use crate::blocking;
 use crate::clock::now;
-use crate::features::bundle::{self, propose};
-use crate::features::log::history::LoggedDecision;
-use crate::features::log::replay::replay_with;
-use crate::node::Node;
 use files::StoredDraft;
 use prost::Message as _;
-use review::LoadedDraft;
-use serde::Deserialize;
-use serde_json::{Value, json};
-use std::sync::Arc;
-use tally_domain::Reason;
+use review::{LoadedDraft, Reviewed};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use tally_channel::Proto;
+use tally_channel::console::{ListBundles, Propose, Replay, Replayed};
 use tally_domain::dsse::Signature;
 use tally_domain::passkey::PasskeySignature;
+use tally_domain::{Coded as _, Reason};
 use tally_policy::renewal::BACKDATE_MS;
-use tally_policy::{Bundle, BundleVerifyError, Edit, Files, Screen, SignedBundle, Validity};
+use tally_policy::{Bundle, BundleVerifyError, Files, Screen, SignedBundle, Validity};
+use tally_policy_tools::Edit;
 use tokio::sync::Mutex;
-
-/// How far back a replay goes, and how many of its changes are shown.
-const REPLAY_WINDOW_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
-const CHANGES_SHOWN: usize = 200;
 
 /// Signing is serialised so that no signature is lost. Only one replay runs at a time, because each reads a month of
 /// the log.
@@ -72,30 +67,64 @@ pub struct SignParams {
     touch: PasskeyResponse,
 }
 
+#[derive(Serialize)]
+pub struct ListedDraft {
+    digest: String,
+    version: u64,
+    /// The version of a split draft's first bundle.
+    first: Option<u64>,
+    signed_by: BTreeSet<String>,
+}
+
+#[derive(Serialize)]
+pub struct ReplayResult {
+    requests: u64,
+    changed: u64,
+    tightened: u64,
+    loosened: u64,
+    shown: Vec<ChangedDecision>,
+}
+
+#[derive(Serialize)]
+struct ChangedDecision {
+    time: u64,
+    summary: String,
+    was: String,
+    is: String,
+}
+
+#[derive(Serialize)]
+pub struct SignedDraft {
+    #[serde(flatten)]
+    review: Reviewed,
+    /// The state as in gRPC's `Proposal`, if this was the last signature.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    proposed: Option<String>,
+}
+
 /// The stored drafts that follow the active bundle.
-pub(super) fn stored_drafts(node: &Node, active: &Bundle) -> Vec<SignedBundle> {
-    let all = files::all(node, active).into_iter().map(|draft| draft.signed);
+pub(super) fn stored_drafts(active: &Bundle) -> Vec<SignedBundle> {
+    let all = files::all(active).into_iter().map(|draft| draft.signed);
     all.filter(|signed| signed.header().previous == Some(active.digest())).collect()
 }
 
 /// The drafts that still need admin signatures. A split draft is listed once, as its second bundle.
-pub fn list(node: &Node, active: &Bundle) -> Vec<Value> {
+pub fn list(console: &Console, active: &Bundle) -> ApiResult<Vec<ListedDraft>> {
     blocking::run(|| {
-        let stored = files::all(node, active);
+        let stored = files::all(active);
         // The final signature may have been added at another node, so skip drafts that are already proposed.
-        let proposed = bundle::all(&node.bundles).unwrap_or_default();
+        let proposed = console.node.call_blocking(ListBundles)?;
         let is_listed = |draft: &&StoredDraft| {
-            proposed.iter().all(|known| known.row.bundle.digest != draft.digest)
+            proposed.iter().all(|known| known.digest != draft.digest.0)
                 && stored.iter().all(|other| other.signed.header().previous != Some(draft.digest))
         };
-        let to_json = |StoredDraft { digest, signed }: &StoredDraft| {
-            json!({
-                "digest": digest.to_string(), "version": signed.header().version,
-                "first": first_of(signed, &stored).map(|first| first.header().version),
-                "signed_by": signed.signers(active.admins()).unwrap_or_default(),
-            })
+        let listed = |StoredDraft { digest, signed }: &StoredDraft| ListedDraft {
+            digest: digest.to_string(),
+            version: signed.header().version,
+            first: first_of(signed, &stored).map(|first| first.header().version),
+            signed_by: signed.signers(active.admins()).unwrap_or_default(),
         };
-        stored.iter().filter(is_listed).map(to_json).collect()
+        Ok(stored.iter().filter(is_listed).map(listed).collect())
     })
 }
 
@@ -104,106 +133,89 @@ fn first_of<'a>(second: &SignedBundle, stored: &'a [StoredDraft]) -> Option<&'a 
     stored.iter().find(|first| Some(first.digest) == second.header().previous).map(|first| &first.signed)
 }
 
-fn parse_draft(bytes: &[u8]) -> Result<SignedBundle, ApiError> {
-    Ok(SignedBundle::from_bytes(bytes).map_err(|error| propose::refusal(&error))?)
-}
-
 fn pack(files: &Files, previous: &Bundle) -> Result<SignedBundle, BundleVerifyError> {
     SignedBundle::pack(files, Some(previous), Validity::longest(files, now().minus(BACKDATE_MS)))
 }
 
 /// Validates a draft and describes its changes. Files that fail to load are returned with the error, so that no edits
 /// are lost.
-pub async fn check(node: &Arc<Node>, user: ConsoleUser, source: Source) -> ApiResult {
+pub async fn check(console: &Console, user: &ConsoleUser, source: Source) -> ApiResult<Reviewed> {
     user.check_access(Screen::Rules)?;
-    let (guard, node) = (CHECKING.lock().await, node.clone());
-    run_blocking(move || {
-        let (_checking_guard, active) = (guard, &user.bundle);
-        match source {
-            Source::File(Bytes(bytes)) => describe(&node, active, parse_draft(&bytes)?, &files::all(&node, active)),
-            Source::Kept(digest) => {
-                let stored = files::all(&node, active);
-                let draft = stored.iter().find(|draft| draft.digest.to_string() == digest);
-                describe(&node, active, draft.ok_or(Reason::BundleNotFound)?.signed.clone(), &stored)
+    let _checking_guard = CHECKING.lock().await;
+    let active = &user.bundle;
+    blocking::run(|| match source {
+        Source::File(Bytes(bytes)) => describe(console, active, SignedBundle::from_bytes(&bytes)?, &files::all(active)),
+        Source::Kept(digest) => {
+            let stored = files::all(active);
+            let draft = stored.iter().find(|draft| draft.digest.to_string() == digest);
+            describe(console, active, draft.ok_or(Reason::BundleNotFound)?.signed.clone(), &stored)
+        }
+        Source::Pair(Bytes(one), Bytes(other)) => {
+            let mut both = [SignedBundle::from_bytes(&one)?, SignedBundle::from_bytes(&other)?];
+            both.sort_by_key(|signed| signed.header().version);
+            match both {
+                [first, second] if first.digest() == active.digest() => review::single(console, active, second),
+                [first, second] => review::pair(console, active, &LoadedDraft::new(first, active)?, second),
             }
-            Source::Pair(Bytes(one), Bytes(other)) => {
-                let mut both = [parse_draft(&one)?, parse_draft(&other)?];
-                both.sort_by_key(|signed| signed.header().version);
-                match both {
-                    [first, second] if first.digest() == active.digest() => review::single(&node, active, second),
-                    [first, second] => review::pair(&node, active, &LoadedDraft::new(first, active)?, second),
-                }
-            }
-            Source::Split(Bytes(bytes)) => {
-                let pair = LoadedDraft::new(parse_draft(&bytes)?, active)?.split(&node, active)?.pair;
-                let pair = pair.ok_or_else(|| ApiError::invalid_parameter("the draft cannot be split"))?;
-                let refusal = |error| propose::refusal(&error);
-                let first = LoadedDraft::new(pack(&pair.first_files, active).map_err(refusal)?, active)?;
-                review::pair(&node, active, &first, pack(&pair.second_files, &first.bundle).map_err(refusal)?)
-            }
-            Source::Files(before, edits) => {
-                let version = Edit::Version { version: bundle::next_version(&node.bundles)? };
-                let files: Files =
-                    before.iter().map(|(path, text)| (path.clone(), text.clone().into_bytes())).collect();
-                let files = edits.iter().chain([&version]).try_fold(files, |files, edit| edit.apply(files));
-                match files.map_err(Into::into).and_then(|files| pack(&files, active)) {
-                    Ok(signed) => review::single(&node, active, signed),
-                    Err(problem) => Ok(json!({ "files": before, "problem": problem.to_string() })),
-                }
+        }
+        Source::Split(Bytes(bytes)) => {
+            let pair = LoadedDraft::new(SignedBundle::from_bytes(&bytes)?, active)?.split(console, active)?.pair;
+            let pair = pair.ok_or_else(|| ApiError::invalid_parameter("the draft cannot be split"))?;
+            let first = LoadedDraft::new(pack(&pair.first_files, active)?, active)?;
+            review::pair(console, active, &first, pack(&pair.second_files, &first.bundle)?)
+        }
+        Source::Files(before, edits) => {
+            let version = Edit::Version { version: console.bundles.next_version_blocking(active)? };
+            let files: Files = before.iter().map(|(path, text)| (path.clone(), text.clone().into_bytes())).collect();
+            let files = edits.iter().chain([&version]).try_fold(files, |files, edit| edit.apply(files));
+            match files.map_err(Into::into).and_then(|files| pack(&files, active)) {
+                Ok(signed) => review::single(console, active, signed),
+                Err(problem) => Ok(Reviewed::Invalid { files: before, problem: problem.text() }),
             }
         }
     })
-    .await
 }
 
 /// Describes a draft, together with its stored first bundle if it has one.
-fn describe(node: &Node, active: &Bundle, signed: SignedBundle, stored: &[StoredDraft]) -> ApiResult {
+fn describe(console: &Console, active: &Bundle, signed: SignedBundle, stored: &[StoredDraft]) -> ApiResult<Reviewed> {
     match first_of(&signed, stored) {
-        Some(first) => review::pair(node, active, &LoadedDraft::new(first.clone(), active)?, signed),
-        None => review::single(node, active, signed),
+        Some(first) => review::pair(console, active, &LoadedDraft::new(first.clone(), active)?, signed),
+        None => review::single(console, active, signed),
     }
 }
 
 /// Replays under a draft those requests of the last 30 days that the user's views cover.
-pub async fn replay(node: &Arc<Node>, user: ConsoleUser, Draft { file }: Draft) -> ApiResult {
+pub async fn replay(console: &Console, user: &ConsoleUser, Draft { file }: Draft) -> ApiResult<ReplayResult> {
     user.check_access(Screen::Rules)?;
-    let (guard, node) = (REPLAYING.try_lock().map_err(|_| Reason::Overloaded)?, node.clone());
-    run_blocking(move || {
-        let _replay_guard = guard;
-        let draft = bundle::simulate::load_draft(&node.bundles, &file.0)?;
-        let is_visible = |logged: &LoggedDecision| {
-            logged.intent.as_ref().is_some_and(|intent| user.access.views(&intent.tenant, &intent.key))
-        };
-        let mut shown = Vec::new();
-        let counts = replay_with(&node.log, &draft, now().minus(REPLAY_WINDOW_MS), is_visible, |change| {
-            if shown.len() < CHANGES_SHOWN {
-                shown.push(json!({
-                    "time": change.time_ms, "summary": change.summary, "was": change.was, "is": change.now,
-                }));
-            }
-            Ok(true)
-        })?;
-        let changed = counts.tightened + counts.loosened + counts.otherwise;
-        Ok(json!({
-            "requests": counts.requests, "changed": changed, "tightened": counts.tightened,
-            "loosened": counts.loosened, "shown": shown,
-        }))
+    let _replay_guard = REPLAYING.try_lock().map_err(|_| Reason::Overloaded)?;
+    let call = Replay { draft: Proto(file.0), user: user.user_name.clone() };
+    let Replayed { counts: Proto(counts), first_changes } = console.node.call(call).await?;
+    let shown = first_changes.into_iter().map(|Proto(change)| ChangedDecision {
+        time: change.time_ms,
+        summary: change.summary,
+        was: change.was,
+        is: change.now,
+    });
+    Ok(ReplayResult {
+        requests: counts.requests,
+        changed: counts.tightened + counts.loosened + counts.otherwise,
+        tightened: counts.tightened,
+        loosened: counts.loosened,
+        shown: shown.collect(),
     })
-    .await
 }
 
 /// Adds an admin's signature and stores the draft. Proposes it once enough admins have signed, unless it waits for
 /// its first bundle.
 pub async fn sign(
-    node: &Arc<Node>,
-    user: ConsoleUser,
+    console: &Console,
+    user: &ConsoleUser,
     SignParams { file, touch: passkey_response }: SignParams,
-) -> ApiResult {
-    node.check_not_fenced()?;
-    let (_signing_guard, task_node) = (SIGNING.lock().await, node.clone());
-    let (signed, response, is_complete) = run_blocking(move || {
-        let (active, mut signed) = (&user.bundle, parse_draft(&file.0)?);
-        let (saved_drafts, digest) = (files::all(&task_node, active), signed.digest());
+) -> ApiResult<SignedDraft> {
+    let _signing_guard = SIGNING.lock().await;
+    let (signed, review, is_complete) = blocking::run(|| -> ApiResult<_> {
+        let (active, mut signed) = (&user.bundle, SignedBundle::from_bytes(&file.0)?);
+        let (saved_drafts, digest) = (files::all(active), signed.digest());
         for signature in
             saved_drafts.iter().filter(|other| other.digest == digest).flat_map(|other| other.signed.signatures())
         {
@@ -216,23 +228,23 @@ pub async fn sign(
                 signed.attach(signature.clone());
             }
         }
-        add_signature(&mut signed, &user, &passkey_response)?;
-        let response = describe(&task_node, active, signed.clone(), &saved_drafts)?;
-        files::store(&task_node, &signed, &saved_drafts)?;
+        add_signature(&mut signed, user, &passkey_response)?;
+        let review = describe(console, active, signed.clone(), &saved_drafts)?;
+        files::store(&signed, &saved_drafts)?;
         let signers = signed.signers(active.admins()).map_or(0, |names| names.len());
         let follows_active = signed.header().previous == Some(active.digest());
-        Ok((signed, response, follows_active && active.admins().needed().is_some_and(|needed| signers >= needed)))
-    })
-    .await?;
+        Ok((signed, review, follows_active && active.admins().needed().is_some_and(|needed| signers >= needed)))
+    })?;
     if !is_complete {
-        return Ok(response);
+        return Ok(SignedDraft { review, proposed: None });
     }
-    let state = propose::propose(&node.bundles, &signed.to_bytes()).await?.proposal.map(|proposal| proposal.state);
+    let Proto(response) = console.node.call(Propose(Proto(signed.to_bytes()))).await?;
+    let state = response.proposal.map(|proposal| proposal.state);
     // A bundle that still lacks votes stays, because it may be the first one of a split draft.
-    if state.as_deref() != Some(bundle::BundleState::Ready.as_str()) {
-        blocking::run(|| files::remove(node, signed.digest()));
+    if state.as_deref() != Some("ready") {
+        blocking::run(|| files::remove(signed.digest()));
     }
-    Ok(review::with(response, "proposed", json!(state)))
+    Ok(SignedDraft { review, proposed: state })
 }
 
 /// Merges new assertions with those that the same passkey made at other nodes' consoles.

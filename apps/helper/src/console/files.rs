@@ -2,14 +2,14 @@
 
 macro_rules! page {
     ($($path:literal),+) => {
-        [$((concat!("/", $path), include_str!(concat!("../../../../console/page/", $path)))),+]
+        [$((concat!("/", $path), include_str!(concat!("../../../console/page/", $path)))),+]
     };
 }
 
 const FILES: &[(&str, &str)] = &page!["index.html", "style.css", "icon.svg", "app.js", "licences.txt"];
 
 /// The word list of fingerprints. The ceremony screen computes them itself, because it sends no record to the node.
-const WORDS: (&str, &str) = ("/words.txt", include_str!("../../../../../libs/domain/src/request/passkey/english.txt"));
+const WORDS: (&str, &str) = ("/words.txt", include_str!("../../../../libs/domain/src/request/passkey/english.txt"));
 
 /// The type and content of the file at a path.
 pub fn file(path: &str) -> Option<(&'static str, &'static str)> {

@@ -1,12 +1,10 @@
 //! The console's HTTP layer: access checks, size and concurrency limits, and security headers.
 
 use super::files::file;
-use super::response::{ApiError, ApiResult, parse_body};
+use super::response::{ApiError, ApiResult, Empty, encode, parse_body};
 use super::sessions::{self, ConsoleUser, SESSION_MS};
 use super::{Console, call, webauthn};
 use crate::clock::now;
-use crate::net::deadline;
-use crate::node::Node;
 use axum::Router;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::{FromRequest, Request, State};
@@ -16,9 +14,10 @@ use axum::routing::any;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use std::sync::Arc;
 use std::time::Duration;
-use tally_domain::Reason;
+use tally_domain::{NodeName, Reason};
+use tally_policy::Bundle;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 /// Maximum body size for anonymous and for logged-in users. The latter fits a batch of approvals many times over.
 const ANONYMOUS_MAX_BYTES: usize = 16 * 1024;
@@ -55,6 +54,8 @@ pub struct Site {
     pub origin: String,
     /// The WebAuthn relying party ID: the domain that passkeys are bound to.
     pub rp_id: String,
+    /// The bundle that was active when the request arrived.
+    pub bundle: Arc<Bundle>,
 }
 
 impl Site {
@@ -64,11 +65,11 @@ impl Site {
 
     /// The `name=` part of the session cookie. It includes the node's name, because browsers share cookies between the
     /// ports of a host. Only HTTPS gets the `__Host-` prefix, because not all browsers accept `Secure` from localhost.
-    fn cookie_prefix(&self, node: &Node) -> String {
-        format!("{}tally-{}=", if self.is_secure() { "__Host-" } else { "" }, node.name())
+    fn cookie_prefix(&self, node: &NodeName) -> String {
+        format!("{}tally-{node}=", if self.is_secure() { "__Host-" } else { "" })
     }
 
-    fn session_cookie(&self, node: &Node, token: &str) -> String {
+    fn session_cookie(&self, node: &NodeName, token: &str) -> String {
         let (prefix, secure) = (self.cookie_prefix(node), if self.is_secure() { "; Secure" } else { "" });
         format!("{prefix}{token}; Path=/; HttpOnly; SameSite=Strict; Max-Age={}{secure}", SESSION_MS / 1_000)
     }
@@ -91,7 +92,12 @@ pub fn router(console: Arc<Console>) -> Router {
 
 /// Runs before every handler, and attaches the [`Site`] to the request.
 async fn check_host(State(console): State<Arc<Console>>, mut request: Request, next: Next) -> Response {
-    let site = match site(&console.node, header_value(request.headers(), "host")) {
+    let bundle = match console.bundles.active().await {
+        Ok(bundle) => bundle,
+        // The visitor may be anonymous, and gets no details.
+        Err(refusal) => return json(Err(refusal.reason.into())),
+    };
+    let site = match site(&console, &bundle, header_value(request.headers(), "host")) {
         Ok(site) => site,
         Err(advice) => return text_response(StatusCode::MISDIRECTED_REQUEST, advice),
     };
@@ -132,11 +138,11 @@ fn is_same_origin_post(site: &Site, method: &Method, headers: &HeaderMap) -> boo
 }
 
 fn session_user(console: &Console, site: &Site, headers: &HeaderMap) -> Option<ConsoleUser> {
-    let prefix = site.cookie_prefix(&console.node);
+    let prefix = site.cookie_prefix(&console.name);
     let token = header_value(headers, "cookie").split(';').find_map(|part| part.trim().strip_prefix(&prefix))?;
     // Automatic background requests do not keep a session alive.
     let is_active = header_value(headers, "tally-idle").is_empty();
-    console.sessions.user(token, console.node.bundle(), now(), is_active)
+    console.sessions.user(token, site.bundle.clone(), now(), is_active)
 }
 
 async fn read_body(body: Body, user: Option<&ConsoleUser>) -> Result<Bytes, ApiError> {
@@ -160,23 +166,24 @@ async fn static_file(method: Method, uri: Uri) -> Response {
 }
 
 async fn hello(ApiCall { console, site, user, .. }: ApiCall) -> Response {
-    json(Ok(sessions::hello(&console, &site, user.as_ref())))
+    json(sessions::hello(&console, &site, user.as_ref()).await.and_then(encode))
 }
 
 async fn enrol(ApiCall { console, site, body, .. }: ApiCall) -> Response {
-    json(parse_body(&body).and_then(|new| webauthn::enrol(&console.node, &site, new)))
+    json(parse_body(&body).and_then(|new| webauthn::enrol(&console.name, &site, new)).and_then(encode))
 }
 
 async fn trial(ApiCall { console, site, body, .. }: ApiCall) -> Response {
-    json(parse_body(&body).and_then(|params| webauthn::sign_with_trial_key(&console.node, &site, &params)))
+    let signed = parse_body(&body).and_then(|params| webauthn::sign_with_trial_key(&console, &site, &params));
+    json(signed.and_then(encode))
 }
 
 async fn log_in(ApiCall { console, site, body, .. }: ApiCall) -> Response {
-    let node = &console.node;
-    match parse_body(&body).and_then(|login| console.sessions.log_in(&node.bundle(), node.name(), login, now())) {
+    let node = &console.name;
+    match parse_body(&body).and_then(|login| console.sessions.log_in(&site.bundle, node, login, now())) {
         Ok(token) => {
             let cookie = HeaderValue::from_str(&site.session_cookie(node, &token));
-            let mut response = json(Ok(serde_json::json!({})));
+            let mut response = json(encode(Empty {}));
             response.headers_mut().extend(cookie.map(|cookie| (header::SET_COOKIE, cookie)));
             response
         }
@@ -190,31 +197,33 @@ async fn authenticated_call(uri: Uri, ApiCall { console, user, body, .. }: ApiCa
     // axum's `Path` would percent-decode the name, which would give each call many spellings.
     let name = uri.path().strip_prefix("/api/").unwrap_or_default().to_owned();
     // Run in a separate task, so that a browser disconnect does not interrupt the call.
-    let work = async move { call(&console, user, &name, &body).await };
-    let work = tokio::spawn(deadline::run_until(Instant::now() + deadline::CALL_MAX, Arc::new(slot), work));
+    let work = tokio::spawn(async move {
+        let _slot = slot;
+        call(&console, &user, &name, &body).await
+    });
     json(work.await.unwrap_or_else(|_| Err(Reason::Bug.into())))
 }
 
 /// Returns the console identity for a `Host` header, or a message for the visitor. Other names are never served,
 /// because a site could point its own name at this machine (DNS rebinding).
-fn site(node: &Node, host: &str) -> Result<Site, String> {
-    let bundle = node.bundle();
+fn site(console: &Console, bundle: &Arc<Bundle>, host: &str) -> Result<Site, String> {
     if let Some(party) = bundle.console().map(|console| &console.relying_party)
-        && let Some(origin) = party.consoles.get(node.name())
+        && let Some(origin) = party.consoles.get(&console.name)
     {
         let host_matches = origin.split_once("://").is_some_and(|(_, configured_host)| configured_host == host);
-        let site = host_matches.then(|| Site { origin: origin.clone(), rp_id: party.id.clone() });
-        return site.ok_or_else(|| format!("the console of {} is at {origin}", node.name()));
+        let site =
+            host_matches.then(|| Site { origin: origin.clone(), rp_id: party.id.clone(), bundle: bundle.clone() });
+        return site.ok_or_else(|| format!("the console of {} is at {origin}", console.name));
     }
     let name = host.split(':').next().unwrap_or_default();
     let is_within = |parent: &str| name.strip_suffix(parent).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
-    let rp_id = node.config.console.as_ref().and_then(|console| console.rp_id.clone()).filter(|id| is_within(id));
+    let rp_id = console.settings.rp_id.clone().filter(|id| is_within(id));
     let origin = format!("{}://{host}", if is_within("localhost") { "http" } else { "https" });
-    rp_id.map(|rp_id| Site { origin, rp_id }).ok_or_else(|| {
+    rp_id.map(|rp_id| Site { origin, rp_id, bundle: bundle.clone() }).ok_or_else(|| {
         format!(
             "console.toml of the active bundle does not list {} under [pages]; until it does, set `rp_id` under \
              [console] so that users can create passkeys",
-            node.name()
+            console.name
         )
     })
 }
@@ -223,9 +232,11 @@ fn header_value<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
     headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
-fn json(result: ApiResult) -> Response {
-    let (status, body) = result.map_or_else(|error| error.to_http(), |value| (StatusCode::OK, value));
-    reply(status, "application/json", body.to_string())
+fn json(result: ApiResult<String>) -> Response {
+    match result {
+        Ok(body) => reply(StatusCode::OK, "application/json", body),
+        Err(error) => reply(error.status(), "application/json", encode(error.fault()).unwrap_or_default()),
+    }
 }
 
 fn text_response(status: StatusCode, text: String) -> Response {

@@ -4,19 +4,22 @@
 use super::inbox::Inbox;
 use super::sessions::Sessions;
 use super::{Console, http};
-use crate::config;
-use crate::net::http::{ListenerLimits, WhenFull, accept, serve_connection};
-use crate::net::tls::{certificates, check_private};
-use crate::node::Node;
+use crate::bundles::Bundles;
+use crate::http::{ListenerLimits, WhenFull, accept, serve_connection};
+use crate::process::Process;
+use crate::search::Search;
 use anyhow::Context as _;
 use axum::Router;
 use rustls::ServerConfig;
-use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tally_channel::console::ServeConsole;
+use tally_channel::process::Port;
+use tally_domain::{Reason, Refusal};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
@@ -33,51 +36,67 @@ const BUFFER_MAX_BYTES: usize = 32 * 1024;
 /// How often the certificate is read again: certificates for browsers are renewed by other programs, every few weeks.
 const CERT_RELOAD_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Checks that the console's TLS certificate and private key can be loaded.
-///
-/// # Errors
-/// An error message for the operator.
-pub fn check(config: &config::Console) -> anyhow::Result<()> {
-    tls(config).map(drop)
+/// Serves the console once the node has sent its settings.
+pub fn register(process: &Arc<Process>, bundles: &Arc<Bundles>, search: &Arc<Search>) {
+    let bundles = bundles.clone();
+    let search = search.clone();
+    process.handlers.on(process, move |process, call| start(process, bundles.clone(), search.clone(), call));
 }
 
-/// Serves the console until the node stops, if that is configured.
-///
-/// # Errors
-/// An error message for the operator.
-pub async fn serve(node: &Arc<Node>) -> anyhow::Result<()> {
-    let Some(config) = node.config.console.clone() else { return Ok(()) };
-    let (mut acceptor, mut loaded_at) = (tls(&config)?, Instant::now());
-    let listener = TcpListener::bind(config.listen).await;
-    let listener = listener.with_context(|| format!("cannot listen on {} for `[console]`", config.listen))?;
-    tracing::info!(address = %config.listen, "serving the console");
-    let router =
-        http::router(Arc::new(Console { node: node.clone(), sessions: Sessions::new(), inbox: Inbox::default() }));
-    crate::lifecycle::spawn(
-        "console",
-        accept(listener, LIMITS, move |stream| {
-            if loaded_at.elapsed() > CERT_RELOAD_INTERVAL {
-                match crate::blocking::run(|| tls(&config)) {
-                    Ok(new) => acceptor = new,
-                    Err(error) => tracing::warn!(
-                        error = format!("{error:#}"),
-                        "cannot reload the console's TLS certificate; the previous one stays in use"
-                    ),
-                }
-                loaded_at = Instant::now();
+async fn start(
+    process: Arc<Process>,
+    bundles: Arc<Bundles>,
+    search: Arc<Search>,
+    call: ServeConsole,
+) -> Result<(), Refusal> {
+    let ServeConsole(Some(settings)) = call else {
+        drop(process.take_listener(Port::Console));
+        return Ok(());
+    };
+    let console = Console {
+        node: process.node.clone(),
+        name: settings.name.clone(),
+        bundles,
+        search,
+        process,
+        settings,
+        sessions: Sessions::new(),
+        inbox: Inbox::default(),
+    };
+    serve(Arc::new(console)).map_err(|error| Refusal::new(Reason::ParameterRange).with("detail", format!("{error:#}")))
+}
+
+/// Does nothing if the console is served already.
+fn serve(console: Arc<Console>) -> anyhow::Result<()> {
+    let mut acceptor = tls(&console)?;
+    let mut loaded_at = Instant::now();
+    let Some(listener) = console.process.take_listener(Port::Console) else { return Ok(()) };
+    tokio::spawn(console.bundles.clone().follow());
+    let router = http::router(console.clone());
+    tokio::spawn(accept(listener, LIMITS, move |stream| {
+        if loaded_at.elapsed() > CERT_RELOAD_INTERVAL {
+            match tls(&console) {
+                Ok(new) => acceptor = new,
+                Err(error) => tracing::warn!(
+                    error = format!("{error:#}"),
+                    "cannot reload the console's TLS certificate; the previous one stays in use"
+                ),
             }
-            connection(router.clone(), stream, acceptor.clone())
-        }),
-    );
+            loaded_at = Instant::now();
+        }
+        connection(router.clone(), stream, acceptor.clone())
+    }));
     Ok(())
 }
 
-fn tls(config: &config::Console) -> anyhow::Result<Option<TlsAcceptor>> {
-    let Some((cert, key)) = config.cert.as_ref().zip(config.key.as_ref()) else { return Ok(None) };
-    let chain = certificates(cert, "cert").context("[console]")?;
-    check_private(key).context("[console]")?;
-    let secret = PrivateKeyDer::from_pem_file(key)
-        .with_context(|| format!("[console]: cannot read the private key {}", key.display()))?;
+fn tls(Console { process, settings, .. }: &Console) -> anyhow::Result<Option<TlsAcceptor>> {
+    let Some((cert, key)) = settings.cert.as_ref().zip(settings.key.as_ref()) else { return Ok(None) };
+    let pem = process.read_file(cert).context("[console]")?;
+    let chain = CertificateDer::pem_slice_iter(&pem).collect::<Result<Vec<_>, _>>().ok().filter(|all| !all.is_empty());
+    let chain = chain.with_context(|| format!("[console]: {} holds no certificate", cert.display()))?;
+    // The parser's error may quote the file.
+    let secret = PrivateKeyDer::from_pem_slice(&process.read_file(key).context("[console]")?).ok();
+    let secret = secret.with_context(|| format!("[console]: cannot read the private key {}", key.display()))?;
     let server = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
     let server = server.with_safe_default_protocol_versions()?.with_no_client_auth().with_single_cert(chain, secret);
     Ok(Some(

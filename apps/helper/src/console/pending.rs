@@ -3,27 +3,22 @@
 //! `advice` holds the warnings that the search index derives for a request. They inform the approver and do not affect
 //! the policy decision.
 
-use super::drafts;
-use super::inbox::{Asked, Inbox, approved_by};
-use super::response::{ApiError, ApiResult};
+use super::Console;
+use super::drafts::{self, ListedDraft};
+use super::inbox::{Asked, approved_by, if_pending};
+use super::response::{ApiError, ApiResult, Empty, Fault};
 use super::sessions::ConsoleUser;
 use super::webauthn::SignedPayloads;
-use crate::features::activity;
-use crate::features::bundle::simulate::{self, simulate};
-use crate::features::sign::approved;
-use crate::node::Node;
-use crate::pipeline::approval;
-use prost::Message as _;
-use serde::Deserialize;
-use serde_json::{Value, json};
-use std::sync::Arc;
-use tally_activity::Scope;
-use tally_domain::approval::{APPROVAL_TYPE, Verdict};
-use tally_domain::cancel::{CANCELLATION_TYPE, Cancellation};
-use tally_domain::dsse::Envelope;
+use crate::search;
+use serde::{Deserialize, Serialize};
+use tally_activity::{Entry, HistoryEvent, PayeeWarnings, Scope};
+use tally_channel::Proto;
+use tally_channel::console::{ForApprover, GetForApprover, RequestName, Submit};
+use tally_domain::approval::APPROVAL_TYPE;
+use tally_domain::cancel::CANCELLATION_TYPE;
 use tally_domain::passkey::mnemonic;
-use tally_domain::{Approval, Digest, Intent, Reason, Refusal, RequestId, Tenant};
-use tally_ports::store::{NamedBucket, PendingApprovalRow};
+use tally_domain::{Approval, Digest, Reason, Refusal, RequestId, Tenant};
+use tally_policy::LimitSummary;
 use tally_proto::v1;
 
 /// Maximum requests in one page of the list. Each is decoded and evaluated for every call.
@@ -45,6 +40,12 @@ pub struct RequestRef {
     id: String,
 }
 
+impl RequestRef {
+    pub fn parse(self) -> ApiResult<RequestName> {
+        Ok(RequestName { tenant: self.tenant, id: RequestId::parse(&self.id).ok_or(Reason::RequestNotFound)?.0 })
+    }
+}
+
 /// Selects a page of the list.
 #[derive(Deserialize)]
 pub struct Page {
@@ -53,64 +54,140 @@ pub struct Page {
     limit: Option<usize>,
 }
 
+#[derive(Serialize)]
+pub struct Waiting {
+    requests: Vec<Pending>,
+    mine: usize,
+    others: usize,
+    drafts: Vec<ListedDraft>,
+}
+
+#[derive(Serialize)]
+pub struct Request {
+    entry: Option<Entry>,
+    story: Vec<HistoryEvent>,
+    pending: Option<Pending>,
+}
+
+/// A pending request. It lacks the digest of the approval text, which the browser computes from the text it displays.
+#[derive(Serialize)]
+struct Pending {
+    tenant: String,
+    id: String,
+    client: String,
+    key: String,
+    action: u32,
+    intent: String,
+    bundle: String,
+    text: String,
+    unsigned_facts: String,
+    /// `None` if the text was truncated.
+    words: Option<String>,
+    expires: u64,
+    approval_expires: u64,
+    /// As in gRPC's `PendingRequest`.
+    state: String,
+    reason: String,
+    needs: Vec<Vec<Path>>,
+    asked: Vec<String>,
+    approved: Vec<String>,
+    /// Whether the user's earlier approval no longer counts.
+    again: bool,
+    limits: Vec<Charge>,
+    /// Why the request would be denied now.
+    stopped: Option<String>,
+    advice: Option<PayeeWarnings>,
+}
+
+#[derive(Serialize)]
+struct Path {
+    rule: String,
+    needed: Vec<Quorum>,
+    missing: Vec<Quorum>,
+}
+
+/// A number of approvals from one group.
+#[derive(Clone, Serialize)]
+pub struct Quorum {
+    pub group: String,
+    pub persons: usize,
+}
+
+impl From<&v1::GroupQuorum> for Quorum {
+    fn from(quorum: &v1::GroupQuorum) -> Self {
+        Self { group: quorum.group.clone(), persons: quorum.persons as usize }
+    }
+}
+
+#[derive(Serialize)]
+struct Charge {
+    limit: String,
+    amount: String,
+    max: String,
+    left: Option<String>,
+    decimals: Option<u32>,
+    asset: Option<String>,
+    window_ms: u64,
+}
+
+#[derive(Serialize)]
+pub struct Decided {
+    faults: Vec<Option<Fault>>,
+}
+
 /// Lists the undecided requests for which the user is an approver: first those that the user has not approved, then the
 /// others, each by earliest expiry.
-pub async fn list(node: &Arc<Node>, inbox: &Inbox, user: &ConsoleUser, Page { offset, limit }: Page) -> ApiResult {
-    let Asked { mine, others } = inbox.asked(node, user).await?;
+pub async fn list(console: &Console, user: &ConsoleUser, Page { offset, limit }: Page) -> ApiResult<Waiting> {
+    let Asked { mine, others } = console.inbox.asked(&console.node, user).await?;
     let (mine_count, others_count) = (mine.len(), others.len());
-    let (mut all, mut long_text_budget) = (Vec::new(), LONG_TEXTS_MAX_BYTES);
-    for row in mine.into_iter().chain(others).skip(offset).take(limit.unwrap_or(PAGE_MAX).min(PAGE_MAX)) {
-        if let Ok(mut pending) = approval::view_for_approver(node, &row).await
+    let mut names = Vec::new();
+    let mut requests = Vec::new();
+    let mut long_text_budget = LONG_TEXTS_MAX_BYTES;
+    for name in mine.into_iter().chain(others).skip(offset).take(limit.unwrap_or(PAGE_MAX).min(PAGE_MAX)) {
+        if let Some(mut pending) = fetch(console, user, &name).await?
             && is_approver(&pending, user)
             && pending.state == "waiting"
         {
-            let bytes = pending.summary.len() + pending.unsigned_facts.len();
+            let bytes = pending.text.len() + pending.unsigned_facts.len();
             if bytes > SHORT_TEXT_BYTES {
                 if let Some(left) = long_text_budget.checked_sub(bytes) {
                     long_text_budget = left;
                 } else {
-                    pending.summary = pending.summary.lines().take(2).collect::<Vec<_>>().join("\n");
-                    pending.summary_digest.clear();
+                    pending.text = pending.text.lines().take(2).collect::<Vec<_>>().join("\n");
+                    pending.words = None;
                     pending.unsigned_facts.clear();
                 }
             }
-            all.push((row, pending));
+            names.push(name);
+            requests.push(pending);
         }
-        tokio::task::yield_now().await;
     }
-    let (names, bundle): (Vec<_>, _) =
-        (all.iter().map(|(row, _)| (row.tenant.clone(), row.request)).collect(), user.bundle.clone());
-    let advice = activity::query(&node.activity, move |index, _| {
-        let warnings_for = |(tenant, id): &(Tenant, _)| {
-            index.find(&Scope::All, tenant, *id, 0)?.map(|entry| index.warnings(&entry, &bundle)).transpose()
+    let bundle = user.bundle.clone();
+    let advice = search::query(&console.search, move |index, _| {
+        let warnings_for = |RequestName { tenant, id }: &RequestName| {
+            index.find(&Scope::All, tenant, RequestId(*id), 0)?.map(|entry| index.warnings(&entry, &bundle)).transpose()
         };
         names.iter().map(warnings_for).collect::<Result<Vec<_>, _>>()
     });
     // An approver can decide without advice, and is told that there is none.
-    let mut advice = advice.await.map(|indexed| indexed.found).unwrap_or_default().into_iter();
-    let mut requests = Vec::new();
-    for (row, pending) in all {
-        let advice = json!(advice.next().flatten());
-        requests.push(pending_json(node, user, &row, pending, advice).await);
-        tokio::task::yield_now().await;
+    let advice = advice.await.map(|indexed| indexed.found).unwrap_or_default();
+    for (pending, advice) in requests.iter_mut().zip(advice) {
+        pending.advice = advice;
     }
-    let drafts = if user.access.admin { drafts::list(node, &user.bundle) } else { Vec::new() };
-    Ok(json!({ "requests": requests, "mine": mine_count, "others": others_count, "drafts": drafts }))
+    let drafts = if user.access.admin { drafts::list(console, &user.bundle)? } else { Vec::new() };
+    Ok(Waiting { requests, mine: mine_count, others: others_count, drafts })
 }
 
 /// Returns a request with its history and, while it is pending, everything needed to decide on it. A request that the
 /// user may not see is reported as not found.
-pub async fn get(node: &Arc<Node>, user: &ConsoleUser, RequestRef { tenant, id }: RequestRef) -> ApiResult {
-    let id = RequestId::parse(&id).ok_or(Reason::RequestNotFound)?;
-    let pending = match approval::find_pending(node, &tenant, id) {
-        Ok(row) => approval::view_for_approver(node, &row).await.ok().map(|pending| (row, pending)),
-        Err(_) => None,
-    };
-    let may_decide = pending.as_ref().is_some_and(|(_, pending)| is_approver(pending, user));
+pub async fn get(console: &Console, user: &ConsoleUser, request: RequestRef) -> ApiResult<Request> {
+    let name = request.parse()?;
+    let pending = fetch(console, user, &name).await?;
+    let may_decide = pending.as_ref().is_some_and(|pending| is_approver(pending, user));
     let (scope, bundle) =
         (if may_decide { Scope::All } else { Scope::ConsoleUser(user.access.clone()) }, user.bundle.clone());
-    let lookup = activity::query(&node.activity, move |index, _| {
-        let entry = index.find(&scope, &tenant, id, PAYMENTS_SHOWN)?;
+    let lookup = search::query(&console.search, move |index, _| {
+        let entry = index.find(&scope, &name.tenant, RequestId(name.id), PAYMENTS_SHOWN)?;
         entry
             .map(|entry| {
                 Ok((index.history(&entry)?, may_decide.then(|| index.warnings(&entry, &bundle)).transpose()?, entry))
@@ -124,91 +201,83 @@ pub async fn get(node: &Arc<Node>, user: &ConsoleUser, RequestRef { tenant, id }
         Err(refusal) => return Err(refusal.into()),
     };
     history.retain(|event| !event.kind.starts_with("limit.") || user.sees_limit_use(&event.who));
-    let pending = match pending {
-        Some((row, pending)) => Some(pending_json(node, user, &row, pending, json!(advice)).await),
-        None => None,
-    };
-    Ok(json!({ "entry": entry, "story": history, "pending": pending }))
+    Ok(Request { entry, story: history, pending: pending.map(|pending| Pending { advice, ..pending }) })
 }
 
-fn is_approver(pending: &v1::PendingRequest, user: &ConsoleUser) -> bool {
-    pending.approvers.iter().any(|approver| approver.person == user.user_name.as_str())
+fn is_approver(pending: &Pending, user: &ConsoleUser) -> bool {
+    pending.asked.iter().any(|approver| approver == user.user_name.as_str())
 }
 
-/// Encodes a pending request. Omits the digest of the approval text, which the browser computes from the text it
-/// displays.
-async fn pending_json(
-    node: &Arc<Node>,
-    user: &ConsoleUser,
-    row: &PendingApprovalRow,
-    pending: v1::PendingRequest,
-    advice: Value,
-) -> Value {
-    let approval_expiry = approval::approval_expiry(node, row, &user.user_name).await.unwrap_or(row.expires_at);
-    let intent =
-        Envelope::decode(row.intent.as_slice()).ok().and_then(|envelope| Intent::read_unverified(&envelope).ok());
-    let sees_usage = |bucket: &NamedBucket| user.sees_limit_use(bucket.limit.as_str());
-    let evaluation = intent.as_ref().and_then(|intent| {
-        simulate(&node.bundles, intent, &user.bundle, simulate::DetailLevel::Rules, sees_usage).ok()
-    });
+/// The asset that a limit counts, if it counts only one.
+pub fn asset_of(limit: &LimitSummary) -> Option<String> {
+    limit.scope.iter().find(|(field, _)| *field == "asset").map(|(_, asset)| asset.clone())
+}
+
+/// Returns a pending request without its advice. The caller checks that the user may see it.
+async fn fetch(console: &Console, user: &ConsoleUser, name: &RequestName) -> ApiResult<Option<Pending>> {
+    let sees_shared_limits = user.sees_every_tenant();
+    let call = GetForApprover { request: name.clone(), user: user.user_name.clone(), sees_shared_limits };
+    Ok(if_pending(console.node.call(call).await)?.map(|reply| describe(user, RequestId(name.id), reply)))
+}
+
+fn describe(user: &ConsoleUser, id: RequestId, reply: ForApprover) -> Pending {
+    let Proto(pending) = reply.pending;
+    let Proto(simulation) = reply.simulation.unwrap_or_default();
     let limits = user.bundle.limit_summaries();
-    let charge = |c: &v1::LimitCharge| {
-        let mut scope = limits.iter().filter(|limit| limit.id.as_str() == c.limit).flat_map(|limit| &limit.scope);
-        let asset = scope.find(|(field, _)| *field == "asset").map(|(_, asset)| asset);
-        json!({
-            "limit": c.limit, "amount": c.amount, "max": c.max, "left": c.left, "decimals": c.decimals,
-            "asset": asset, "window_ms": c.window_ms,
-        })
+    let charge = |v1::LimitCharge { limit, amount, max, left, decimals, window_ms, .. }| {
+        let asset = limits.iter().find(|one| one.id.as_str() == limit).and_then(asset_of);
+        Charge { limit, amount, max, left, decimals, asset, window_ms }
     };
-    let quorums = |all: &[v1::GroupQuorum]| {
-        all.iter().map(|q| json!({ "group": q.group, "persons": q.persons })).collect::<Vec<_>>()
+    let path = |path: &v1::ApprovalPath| Path {
+        rule: path.rule.clone(),
+        needed: path.needed.iter().map(Quorum::from).collect(),
+        missing: path.missing.iter().map(Quorum::from).collect(),
     };
-    let path = |path: &v1::ApprovalPath| json!({ "rule": path.rule, "needed": quorums(&path.needed), "missing": quorums(&path.missing) });
-    let needs: Vec<Vec<_>> = pending.needs.iter().map(|need| need.paths.iter().map(path).collect()).collect();
     let approved = approved_by(&pending);
-    let stored = approval::stored_approvals(node, &row.tenant, row.request).unwrap_or_default();
-    let had_approved = stored.iter().any(|row| row.approver == user.user_name && row.verdict == Verdict::Approve);
-    json!({
-        "tenant": pending.tenant, "id": row.request.to_string(), "client": pending.client, "key": pending.key,
-        "action": intent.map(|intent| intent.action.number()), "intent": hex::encode(&pending.intent_digest),
-        "bundle": hex::encode(&pending.bundle_digest), "text": pending.summary, "expires": pending.expires_at_ms,
-        // `None` if the text was truncated.
-        "words": Digest::from_slice(&pending.summary_digest).map(|digest| mnemonic(&digest)),
-        "state": pending.state, "reason": pending.reason, "needs": needs, "approved": approved,
-        "asked": pending.approvers.iter().map(|approver| &approver.person).collect::<Vec<_>>(),
-        "again": had_approved && !approved.contains(&user.user_name.to_string()),
-        "limits": evaluation.iter().flat_map(|evaluation| &evaluation.charges).map(charge).collect::<Vec<_>>(),
-        "stopped": evaluation.as_ref().filter(|evaluation| evaluation.verdict == "deny").map(|evaluation| &evaluation.reason),
-        "advice": advice, "approval_expires": approval_expiry.0, "unsigned_facts": pending.unsigned_facts,
-    })
+    Pending {
+        tenant: pending.tenant,
+        id: id.to_string(),
+        client: pending.client,
+        key: pending.key,
+        action: reply.action,
+        intent: hex::encode(&pending.intent_digest),
+        bundle: hex::encode(&pending.bundle_digest),
+        text: pending.summary,
+        unsigned_facts: pending.unsigned_facts,
+        words: Digest::from_slice(&pending.summary_digest).map(|digest| mnemonic(&digest)),
+        expires: pending.expires_at_ms,
+        approval_expires: reply.approval_expires_ms,
+        state: pending.state,
+        reason: pending.reason,
+        needs: pending.needs.iter().map(|need| need.paths.iter().map(path).collect()).collect(),
+        asked: pending.approvers.into_iter().map(|approver| approver.person).collect(),
+        again: reply.had_approved && !approved.contains(&user.user_name.to_string()),
+        approved,
+        limits: simulation.charges.into_iter().map(charge).collect(),
+        stopped: (simulation.verdict == "deny").then_some(simulation.reason),
+        advice: None,
+    }
 }
 
 /// Accepts approvals, or one rejection. Returns an error or null for each, so one failure does not stop the others.
-pub async fn submit_decisions(node: &Arc<Node>, user: &ConsoleUser, signed: SignedPayloads) -> ApiResult {
-    node.check_can_participate()?;
-    let mut errors = Vec::new();
+pub async fn submit_decisions(console: &Console, user: &ConsoleUser, signed: SignedPayloads) -> ApiResult<Decided> {
+    let mut faults = Vec::new();
     for envelope in signed.envelopes(user, APPROVAL_TYPE)? {
         let (tenant, id) = Approval::claimed_request(&envelope).map_err(|_| Refusal::malformed("approval"))?;
-        errors.push(match approval::submit(node, &tenant, envelope).await {
-            Ok(row) => {
-                approved::lead_if_approved(&node.sign, &row).await;
-                Value::Null
-            }
+        faults.push(match console.node.call(Submit(Proto(envelope))).await {
+            Ok(_) => None,
             Err(refusal) => {
                 // The reason would reveal that the request exists, and its state, to a user who may not see it.
-                let lookup = get(node, user, RequestRef { tenant, id: id.to_string() }).await;
-                lookup.err().unwrap_or_else(|| ApiError::from(refusal)).to_http().1
+                let lookup = get(console, user, RequestRef { tenant, id: id.to_string() }).await;
+                Some(lookup.err().unwrap_or_else(|| ApiError::from(refusal)).fault())
             }
         });
     }
-    Ok(json!({ "faults": errors }))
+    Ok(Decided { faults })
 }
 
 /// Cancels a request of a client that the user operates.
-pub async fn cancel(node: &Arc<Node>, user: &ConsoleUser, signed: SignedPayloads) -> ApiResult {
-    node.check_can_participate()?;
-    let envelope = signed.envelope(user, CANCELLATION_TYPE)?;
-    let client = Cancellation::claimed_client(&envelope).map_err(|_| Refusal::malformed("cancellation"))?;
-    approval::cancel::cancel(node, &client, envelope).await?;
-    Ok(json!({}))
+pub async fn cancel(console: &Console, user: &ConsoleUser, signed: SignedPayloads) -> ApiResult<Empty> {
+    console.node.call(Submit(Proto(signed.envelope(user, CANCELLATION_TYPE)?))).await?;
+    Ok(Empty {})
 }

@@ -3,34 +3,20 @@
 //! A proof contains the signature, and a login must not let anyone broadcast a payment or present a credential. The
 //! audience is therefore a subset of that of `GetProof`; see [`audience`].
 
-use super::response::{ApiError, ApiResult, to_base64};
+use super::Console;
+use super::pending::RequestRef;
+use super::response::{ApiResult, to_base64};
 use super::sessions::ConsoleUser;
-use crate::api::grpc::is_tenant_visible;
-use crate::blocking;
-use crate::features::activity;
-use crate::features::log::signature_proof::{self, LoggedRequest};
-use crate::node::Node;
-use prost::Message as _;
-use serde::{Deserialize, Serialize};
-use serde_json::json;
-use std::sync::Arc;
+use crate::search;
+use serde::Serialize;
 use tally_activity::{Entry, HistoryEvent, Scope};
-use tally_domain::dsse::Envelope;
+use tally_channel::console::{GetProof, GetSigned, RequestName, Signed, SignedKind};
 use tally_domain::outcome::Progress;
-use tally_domain::{ClientId, ContentKind, Intent, Reason, Refusal, RequestId, Tenant};
-use tally_tokenization::scrub::scrub;
-
-/// Names a request.
-#[derive(Deserialize)]
-pub struct RequestName {
-    tenant: Tenant,
-    id: String,
-}
+use tally_domain::{Digest, Reason, RequestId};
 
 /// A request that the user may see.
 pub struct VisibleRequest {
-    pub tenant: Tenant,
-    pub id: RequestId,
+    pub name: RequestName,
     pub entry: Entry,
     pub history: Vec<HistoryEvent>,
 }
@@ -51,82 +37,69 @@ enum Offer {
     ClientOnly,
 }
 
-impl RequestName {
+#[derive(Serialize)]
+pub struct Offered {
+    offer: Offer,
+}
+
+/// The contents of the two files that `tally request proof` writes.
+#[derive(Serialize)]
+pub struct Download {
+    proof: String,
+    intent: Option<String>,
+}
+
+impl VisibleRequest {
     /// Looks the request up. One that the user may not see is reported as not found.
-    pub async fn find(self, node: &Arc<Node>, user: &ConsoleUser) -> Result<VisibleRequest, ApiError> {
-        let (tenant, id) = (self.tenant, RequestId::parse(&self.id).ok_or(Reason::RequestNotFound)?);
+    pub async fn find(console: &Console, user: &ConsoleUser, request: RequestRef) -> ApiResult<Self> {
+        let name = request.parse()?;
         let scope = Scope::ConsoleUser(user.access.clone());
-        let lookup = activity::query(&node.activity, move |index, _| {
-            let Some(entry) = index.find(&scope, &tenant, id, 0)? else { return Ok(None) };
-            Ok(Some(VisibleRequest { history: index.history(&entry)?, tenant, id, entry }))
+        let lookup = search::query(&console.search, move |index, _| {
+            let Some(entry) = index.find(&scope, &name.tenant, RequestId(name.id), 0)? else { return Ok(None) };
+            Ok(Some(Self { history: index.history(&entry)?, name, entry }))
         });
         Ok(lookup.await?.found.ok_or(Reason::RequestNotFound)?)
+    }
+
+    async fn signed(&self, console: &Console) -> ApiResult<Signed> {
+        let signed = console.node.call(GetSigned(self.name.clone())).await?;
+        let is_same_intent = Digest(signed.intent_digest).to_string() == self.entry.intent;
+        if is_same_intent { Ok(signed) } else { Err(Reason::RequestNotFound.into()) }
     }
 }
 
 /// Says what [`download`] would return, without making the node sign a checkpoint.
-pub async fn offer(node: &Arc<Node>, user: &ConsoleUser, name: RequestName) -> ApiResult {
-    let (offer, ..) = prepare(node, user, name).await?;
-    Ok(json!({ "offer": offer }))
+pub async fn offer(console: &Console, user: &ConsoleUser, request: RequestRef) -> ApiResult<Offered> {
+    let request = VisibleRequest::find(console, user, request).await?;
+    Ok(Offered { offer: audience(user, &request, &request.signed(console).await?) })
 }
 
-/// Returns the contents of the two files that `tally request proof` writes.
-pub async fn download(node: &Arc<Node>, user: &ConsoleUser, name: RequestName) -> ApiResult {
-    let (request, intent) = match prepare(node, user, name).await? {
-        (Offer::WithIntent, request, intent) => (request, intent),
-        (Offer::WithoutIntent, request, _) => (request, None),
-        (Offer::NotConfirmed | Offer::OperatorsOnly | Offer::ClientOnly, ..) => return Err(Reason::Acl.into()),
+/// Returns the proof, and the intent if the user may have it.
+pub async fn download(console: &Console, user: &ConsoleUser, request: RequestRef) -> ApiResult<Download> {
+    let request = VisibleRequest::find(console, user, request).await?;
+    let signed = request.signed(console).await?;
+    let intent = match audience(user, &request, &signed) {
+        Offer::WithIntent => signed.intent.map(|intent| to_base64(&intent.0)),
+        Offer::WithoutIntent => None,
+        Offer::NotConfirmed | Offer::OperatorsOnly | Offer::ClientOnly => return Err(Reason::Acl.into()),
     };
-    let proof = signature_proof::prove(&node.log, &request, 0).await?;
-    // The entry of an Ed25519 signature contains all that was signed.
-    if blocking::run(|| has_card_number(&proof.entry)) {
-        return Err(Reason::Acl.into());
-    }
-    Ok(json!({ "proof": proof.to_string(), "intent": intent.map(|intent| to_base64(&intent.encode_to_vec())) }))
+    Ok(Download { proof: console.node.call(GetProof(request.name)).await?, intent })
 }
 
-async fn prepare(
-    node: &Arc<Node>,
-    user: &ConsoleUser,
-    name: RequestName,
-) -> Result<(Offer, LoggedRequest, Option<Envelope>), ApiError> {
-    let visible = name.find(node, user).await?;
-    let prepared = blocking::run(|| -> Result<_, Refusal> {
-        let request = signature_proof::locate(&node.log, &visible.tenant, visible.id)?;
-        if request.reserved_id.intent_digest.to_string() != visible.entry.intent {
-            return Err(Reason::RequestNotFound.into());
-        }
-        let intent = signature_proof::intent(&node.log, &request)?;
-        let offer = match intent.as_ref().filter(|intent| is_tenant_visible(node, intent)) {
-            Some(intent) => audience(user, &visible, &request.reserved_id.client, intent),
-            None => Offer::ClientOnly,
-        };
-        Ok((offer, request, intent))
-    });
-    Ok(prepared?)
-}
-
-/// Decides on a signature that moves value.
+/// Decides what the user gets.
 ///
 /// To operate another client of the tenant is not enough, even an auditor, although that client could call `GetProof`:
 /// approvers are made operators of a client so that they can freeze keys. A false report of `final` reveals nothing
 /// new, because the client that sent it may fetch the signature itself.
-fn audience(user: &ConsoleUser, request: &VisibleRequest, requester: &ClientId, intent: &Envelope) -> Offer {
+fn audience(user: &ConsoleUser, request: &VisibleRequest, signed: &Signed) -> Offer {
     let mut operated = user.access.clients.iter().filter_map(|id| user.bundle.roster().client(id));
-    if operated.any(|client| client.tenant == request.tenant && client.id == *requester) {
-        // An account in a payment file may be a card number.
-        return if has_card_number(&intent.encode_to_vec()) { Offer::WithoutIntent } else { Offer::WithIntent };
+    let is_operator = operated.any(|client| client.tenant == request.name.tenant && client.id == signed.client);
+    match signed.kind {
+        SignedKind::Other => Offer::ClientOnly,
+        _ if is_operator && signed.intent.is_some() => Offer::WithIntent,
+        _ if is_operator => Offer::WithoutIntent,
+        SignedKind::Transaction if request.entry.state == Progress::Final.as_str() => Offer::WithoutIntent,
+        SignedKind::Transaction => Offer::NotConfirmed,
+        SignedKind::PrivatePayment => Offer::OperatorsOnly,
     }
-    let is_for_chain = Intent::read_unverified(intent).is_ok_and(|intent| {
-        intent.kind == ContentKind::EvmTransaction || intent.transaction().is_some() || intent.wallet_format().is_some()
-    });
-    match (is_for_chain, request.entry.state == Progress::Final.as_str()) {
-        (true, true) => Offer::WithoutIntent,
-        (true, false) => Offer::NotConfirmed,
-        (false, _) => Offer::OperatorsOnly,
-    }
-}
-
-fn has_card_number(bytes: &[u8]) -> bool {
-    scrub(bytes).1 > 0
 }

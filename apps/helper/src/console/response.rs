@@ -4,13 +4,26 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::StatusCode;
 use serde::de::{DeserializeOwned, Error as _};
-use serde::{Deserialize, Deserializer};
-use serde_json::{Value, json};
+use serde::{Deserialize, Deserializer, Serialize};
+use std::collections::BTreeMap;
 use tally_domain::passkey::BadAssertion;
 use tally_domain::{Reason, Refusal};
+use tally_policy::BundleVerifyError;
 
 /// The outcome of a call.
-pub type ApiResult = Result<Value, ApiError>;
+pub type ApiResult<T> = Result<T, ApiError>;
+
+/// The answer of a call that has nothing to report.
+#[derive(Serialize)]
+pub struct Empty {}
+
+/// An [`ApiError`] as the browser gets it.
+#[derive(Serialize)]
+pub struct Fault {
+    reason: &'static str,
+    sentence: String,
+    facts: BTreeMap<String, String>,
+}
 
 /// The reason a call failed.
 #[derive(Debug)]
@@ -28,32 +41,32 @@ pub enum ApiError {
 }
 
 impl ApiError {
-    /// The HTTP status and JSON body.
-    pub fn to_http(&self) -> (StatusCode, Value) {
-        let (status, reason, message) = match self {
+    /// The HTTP status.
+    pub fn status(&self) -> StatusCode {
+        match self {
+            Self::Refused(refusal) if refusal.reason == Reason::Acl => StatusCode::FORBIDDEN,
+            Self::Refused(_) => StatusCode::UNPROCESSABLE_ENTITY,
+            Self::LoggedOut => StatusCode::UNAUTHORIZED,
+            Self::UnknownPasskey | Self::Passkey(_) => StatusCode::FORBIDDEN,
+            Self::NoSuchCall => StatusCode::NOT_FOUND,
+        }
+    }
+
+    /// The body of the response.
+    pub fn fault(&self) -> Fault {
+        let plain = |reason, sentence: &str| Fault { reason, sentence: sentence.into(), facts: BTreeMap::new() };
+        match self {
             Self::Refused(refusal) => {
-                let facts: serde_json::Map<_, _> =
-                    refusal.to_metadata().into_iter().map(|(name, value)| (name.to_string(), json!(value))).collect();
-                let status = if refusal.reason == Reason::Acl {
-                    StatusCode::FORBIDDEN
-                } else {
-                    StatusCode::UNPROCESSABLE_ENTITY
-                };
-                return (
-                    status,
-                    json!({ "reason": refusal.reason.as_str(), "sentence": refusal.reason.sentence(), "facts": facts }),
-                );
+                Fault { facts: refusal.to_metadata(), ..plain(refusal.reason.as_str(), refusal.reason.sentence()) }
             }
-            Self::LoggedOut => (StatusCode::UNAUTHORIZED, "LOGGED_OUT", "log in first".into()),
-            Self::UnknownPasskey => (
-                StatusCode::FORBIDDEN,
+            Self::LoggedOut => plain("LOGGED_OUT", "log in first"),
+            Self::UnknownPasskey => plain(
                 "UNKNOWN_PASSKEY",
-                "the passkey is not in the active bundle, or is not authorised for this action".into(),
+                "the passkey is not in the active bundle, or is not authorised for this action",
             ),
-            Self::Passkey(bad) => (StatusCode::FORBIDDEN, "PASSKEY", bad.to_string()),
-            Self::NoSuchCall => (StatusCode::NOT_FOUND, "NO_SUCH_CALL", "reload the page".into()),
-        };
-        (status, json!({ "reason": reason, "sentence": message, "facts": {} }))
+            Self::Passkey(bad) => plain("PASSKEY", &bad.to_string()),
+            Self::NoSuchCall => plain("NO_SUCH_CALL", "reload the page"),
+        }
     }
 
     /// An error for a value that the user must correct.
@@ -74,16 +87,20 @@ impl From<Reason> for ApiError {
     }
 }
 
+impl From<BundleVerifyError> for ApiError {
+    fn from(error: BundleVerifyError) -> Self {
+        Self::Refused(tally_policy::refusal(&error))
+    }
+}
+
+/// Encodes a call's answer.
+pub fn encode(answer: impl Serialize) -> ApiResult<String> {
+    Ok(serde_json::to_string(&answer).map_err(|_| Reason::Bug)?)
+}
+
 /// Parses a call's body. The error does not echo the input.
 pub fn parse_body<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
     serde_json::from_slice(body).map_err(|_| Refusal::malformed("body").into())
-}
-
-/// Runs CPU-intensive work on a blocking thread.
-pub async fn run_blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
-) -> Result<T, ApiError> {
-    tokio::task::spawn_blocking(work).await.map_err(|_| Reason::Bug)?
 }
 
 /// Bytes in a request, decoded from URL-safe Base64.

@@ -2,21 +2,23 @@
 
 use super::Console;
 use super::http::Site;
-use super::response::{ApiError, to_base64};
-use super::webauthn::{PasskeyResponse, trial_key};
+use super::response::{ApiError, ApiResult, to_base64};
+use super::webauthn::{PasskeyResponse, passkeys, trial_key};
 use crate::clock::now;
-use crate::randomness::fresh_rng;
 use aws_lc_rs::hmac;
 use parking_lot::{Mutex, MutexGuard};
 use rand::Rng as _;
-use serde::Deserialize;
-use serde_json::{Value, json};
-use std::collections::HashMap;
+use rand::rand_core::UnwrapErr;
+use rand::rngs::SysRng;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use tally_channel::console::GetActiveBundle;
 use tally_domain::dsse::pae;
+use tally_domain::health::{Finding, bundle_expiry};
 use tally_domain::passkey::BadAssertion;
-use tally_domain::{ApproverName, Digest, NodeName, Reason, UnixMillis};
-use tally_policy::{Bundle, Screen, UserAccess};
+use tally_domain::{ApproverName, ClientId, ClusterId, Digest, NodeName, Reason, Tenant, UnixMillis};
+use tally_policy::{Bundle, EnrolledPasskey, Screen, UserAccess};
 use zeroize::Zeroizing;
 
 /// DSSE payload type of a login, whose payload is a challenge from this node. Its signature is valid for no other
@@ -59,6 +61,7 @@ struct Session {
 }
 
 /// A logged-in console user, with the bundle that was active when the call arrived.
+#[derive(Clone)]
 pub struct ConsoleUser {
     /// The user's name.
     pub user_name: ApproverName,
@@ -86,7 +89,7 @@ impl ConsoleUser {
 
 fn random() -> Zeroizing<[u8; 32]> {
     let mut bytes = Zeroizing::new([0; 32]);
-    fresh_rng().fill_bytes(bytes.as_mut_slice());
+    UnwrapErr(SysRng).fill_bytes(bytes.as_mut_slice());
     bytes
 }
 
@@ -180,29 +183,77 @@ impl Sessions {
 
 /// The console's initial data. An anonymous visitor learns the node's name, but no user names except those with trial
 /// keys, which are passkeys that a development node simulates.
-pub fn hello(console: &Console, site: &Site, user: Option<&ConsoleUser>) -> Value {
-    let (node, bundle) = (&console.node, console.node.bundle());
-    let passkeys = || bundle.console().into_iter().flat_map(|console| &console.passkeys);
-    let simulated_passkeys = || passkeys().filter(|enrolled| trial_key(node, enrolled).is_some());
-    let me = user.map(|ConsoleUser { user_name, access, passkey, .. }| {
-        let user_passkeys = passkeys().filter(|enrolled| enrolled.user == *user_name);
-        let clients = access.clients.iter().filter_map(|id| bundle.roster().client(id));
-        let party = bundle.console().map(|console| &console.relying_party);
-        json!({
-            "person": user_name,
-            "passkeys": user_passkeys.map(|one| json!({ "id": to_base64(&one.passkey.id), "admin": one.admin })).collect::<Vec<_>>(),
-            "trial": simulated_passkeys().any(|enrolled| enrolled.passkey.key.fingerprint() == *passkey),
-            "clients": clients.map(|client| json!({ "id": client.id, "tenant": client.tenant })).collect::<Vec<_>>(),
-            "admin": access.admin, "rules": access.can_open(Screen::Rules), "nodes": access.can_open(Screen::Nodes),
-            "pages": party.map(|party| &party.consoles), "pages_needed": party.map(|party| party.consoles_needed),
-        })
-    });
-    json!({
-        "cluster": node.boot.cluster, "node": node.name(), "rp_id": site.rp_id, "time": now().0,
-        "challenge": console.sessions.challenge(now()), "trial": simulated_passkeys().map(|enrolled| &enrolled.user).collect::<Vec<_>>(),
-        "me": me, "expiry": user.and_then(|_| crate::api::health::bundle_expiry(node)),
-        "renews_at": user.and(crate::features::bundle::renewal::scheduled_renewal(&node.bundles)).map(|(at, _)| at.0),
+#[derive(Serialize)]
+pub struct Hello<'a> {
+    cluster: &'a ClusterId,
+    node: &'a NodeName,
+    rp_id: &'a str,
+    time: u64,
+    challenge: String,
+    trial: Vec<&'a ApproverName>,
+    me: Option<Me<'a>>,
+    expiry: Option<Finding>,
+    renews_at: Option<u64>,
+}
+
+#[derive(Serialize)]
+struct Me<'a> {
+    person: &'a ApproverName,
+    passkeys: Vec<OwnPasskey>,
+    trial: bool,
+    clients: Vec<OperatedClient<'a>>,
+    admin: bool,
+    rules: bool,
+    nodes: bool,
+    pages: Option<&'a BTreeMap<NodeName, String>>,
+    pages_needed: Option<usize>,
+}
+
+#[derive(Serialize)]
+struct OwnPasskey {
+    id: String,
+    admin: bool,
+}
+
+#[derive(Serialize)]
+struct OperatedClient<'a> {
+    id: &'a ClientId,
+    tenant: &'a Tenant,
+}
+
+pub async fn hello<'a>(console: &'a Console, site: &'a Site, user: Option<&'a ConsoleUser>) -> ApiResult<Hello<'a>> {
+    let renews_at = if user.is_some() { console.node.call(GetActiveBundle).await?.renews_at_ms } else { None };
+    let simulated: Vec<_> = passkeys(&site.bundle).filter(|enrolled| trial_key(console, enrolled).is_some()).collect();
+    let validity = user.and(site.bundle.header().validity);
+    Ok(Hello {
+        cluster: &site.bundle.header().cluster,
+        node: &console.name,
+        rp_id: &site.rp_id,
+        time: now().0,
+        challenge: console.sessions.challenge(now()),
+        trial: simulated.iter().map(|enrolled| &enrolled.user).collect(),
+        me: user.map(|user| me(user, &simulated)),
+        expiry: validity.and_then(|valid| bundle_expiry(valid.not_after, now(), renews_at.map(UnixMillis))),
+        renews_at,
     })
+}
+
+fn me<'a>(user: &'a ConsoleUser, simulated: &[&EnrolledPasskey]) -> Me<'a> {
+    let ConsoleUser { user_name, access, bundle, passkey, .. } = user;
+    let own = passkeys(bundle).filter(|enrolled| enrolled.user == *user_name);
+    let clients = access.clients.iter().filter_map(|id| bundle.roster().client(id));
+    let party = bundle.console().map(|console| &console.relying_party);
+    Me {
+        person: user_name,
+        passkeys: own.map(|one| OwnPasskey { id: to_base64(&one.passkey.id), admin: one.admin }).collect(),
+        trial: simulated.iter().any(|enrolled| enrolled.passkey.key.fingerprint() == *passkey),
+        clients: clients.map(|client| OperatedClient { id: &client.id, tenant: &client.tenant }).collect(),
+        admin: access.admin,
+        rules: access.can_open(Screen::Rules),
+        nodes: access.can_open(Screen::Nodes),
+        pages: party.map(|party| &party.consoles),
+        pages_needed: party.map(|party| party.consoles_needed),
+    }
 }
 
 #[cfg(test)]

@@ -4,19 +4,18 @@
 //! A trial passkey is a key file with which a development node signs in place of an authenticator. In request bodies,
 //! `touch` holds the assertions that the user produced with the passkey.
 
+use super::Console;
 use super::http::Site;
 use super::response::{ApiError, ApiResult, Bytes, to_base64};
 use super::sessions::ConsoleUser;
-use crate::node::Node;
 use prost::Message as _;
-use serde::Deserialize;
-use serde_json::json;
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use tally_domain::dsse::{Envelope, Signature, SigningKey, content_digest, pae};
 use tally_domain::passkey::{
     Assertion, AssertionRules, BATCH_MAX, BadAssertion, CredentialKey, Passkey, PasskeySignature, RelyingParty,
 };
-use tally_domain::{ApproverName, Digest};
+use tally_domain::{ApproverName, Digest, NodeName};
 use tally_policy::{Bundle, EnrolledPasskey};
 
 /// The payload type of a new passkey's test signature. The payload is its public key. The signature grants nothing.
@@ -37,11 +36,15 @@ pub struct SignedPayloads {
     touch: PasskeyResponse,
 }
 
+/// The passkeys that a bundle enrols.
+pub fn passkeys(bundle: &Bundle) -> impl Iterator<Item = &EnrolledPasskey> {
+    bundle.console().into_iter().flat_map(|console| &console.passkeys)
+}
+
 impl PasskeyResponse {
     /// Looks up the enrolled passkey by credential ID.
     pub fn passkey<'a>(&self, bundle: &'a Bundle) -> Result<&'a EnrolledPasskey, ApiError> {
-        let mut all = bundle.console().into_iter().flat_map(|console| &console.passkeys);
-        all.find(|enrolled| enrolled.passkey.id == self.credential.0).ok_or(ApiError::UnknownPasskey)
+        passkeys(bundle).find(|enrolled| enrolled.passkey.id == self.credential.0).ok_or(ApiError::UnknownPasskey)
     }
 
     /// Looks up the enrolled passkey, which must belong to the logged-in user.
@@ -63,7 +66,7 @@ impl PasskeyResponse {
 }
 
 impl SignedPayloads {
-    /// Builds the signed envelopes. Their consumers verify them again, so the check here only provides a precise error
+    /// Builds the signed envelopes. The node verifies them again, so the check here only provides a precise error
     /// for a bad assertion.
     pub fn envelopes(self, user: &ConsoleUser, payload_type: &str) -> Result<Vec<Envelope>, ApiError> {
         if !(1..=BATCH_MAX).contains(&self.payloads.len()) {
@@ -103,20 +106,26 @@ pub struct NewPasskey {
     touch: PasskeyResponse,
 }
 
+#[derive(Serialize)]
+pub struct Enrolment {
+    entry: String,
+    words: String,
+}
+
 /// Returns the bundle entry and the verification words that a user gives to the admins. Nothing is stored, because only
 /// a bundle can enrol a passkey. The test signature reveals a device that nodes would reject before the admins sign a
 /// bundle for it and wait for the time lock.
-pub fn enrol(node: &Node, site: &Site, new_passkey: NewPasskey) -> ApiResult {
+pub fn enrol(node: &NodeName, site: &Site, new_passkey: NewPasskey) -> ApiResult<Enrolment> {
     let person = ApproverName::parse(new_passkey.person.trim()).map_err(ApiError::invalid_parameter)?;
     let key = CredentialKey::from_spki(&new_passkey.key.0).ok_or_else(|| {
         ApiError::invalid_parameter(
             "the device's key is none of ES256, EdDSA and RS256; use an authenticator that supports one of them",
         )
     })?;
-    let consoles = [(node.name().clone(), site.origin.clone())].into();
+    let consoles = [(node.clone(), site.origin.clone())].into();
     let party = Arc::new(RelyingParty { id: site.rp_id.clone(), consoles, consoles_needed: 1 });
     // The caller is anonymous, so the answer must not depend on the user's groups. Loading the bundle checks those.
-    let rules = AssertionRules::new(node.bundle().edition(), false);
+    let rules = AssertionRules::new(site.bundle.edition(), false);
     let passkey = Passkey { id: new_passkey.id.0, key, synced: new_passkey.synced, relying_party: party, rules };
     let mut enrolled =
         EnrolledPasskey { user: person, admin: new_passkey.admin, label: new_passkey.label.trim().into(), passkey };
@@ -125,7 +134,7 @@ pub fn enrol(node: &Node, site: &Site, new_passkey: NewPasskey) -> ApiResult {
     enrolled.passkey.synced |= assertion.is_backup_eligible();
     let challenge = Digest::of(&pae(ENROLMENT_TYPE, &new_passkey.key.0));
     enrolled.passkey.check(challenge.as_bytes(), &assertion).map_err(ApiError::Passkey)?;
-    Ok(json!({ "entry": enrolled.entry(), "words": enrolled.fingerprint_words() }))
+    Ok(Enrolment { entry: enrolled.entry(), words: enrolled.fingerprint_words() })
 }
 
 /// A request for a simulated passkey signature, from a visitor without an authenticator.
@@ -136,23 +145,26 @@ pub struct TrialParams {
 }
 
 /// The private key of a trial passkey, if this is a development node that has it.
-pub fn trial_key(node: &Node, enrolled: &EnrolledPasskey) -> Option<SigningKey> {
-    let folder = node.config.console.as_ref()?.trial_keys.as_ref()?;
-    let key = SigningKey::from_line(&zeroize::Zeroizing::new(
-        std::fs::read(folder.join(format!("{}.key", enrolled.user))).ok()?,
-    ))?;
+pub fn trial_key(console: &Console, enrolled: &EnrolledPasskey) -> Option<SigningKey> {
+    let file = console.settings.trial_keys.as_ref()?.join(format!("{}.key", enrolled.user));
+    let key = SigningKey::from_line(&console.process.read_file(&file).ok()?)?;
     (enrolled.passkey.key.as_file_key() == Some(&key.verifying_key())).then_some(key)
 }
 
+/// A [`PasskeyResponse`] for the browser to send back.
+#[derive(Serialize)]
+pub struct TrialResponse {
+    credential: String,
+    assertions: Vec<[String; 3]>,
+}
+
 /// Signs a challenge as an authenticator would.
-pub fn sign_with_trial_key(node: &Node, site: &Site, params: &TrialParams) -> ApiResult {
-    let bundle = node.bundle();
-    let mut user_passkeys =
-        bundle.console().into_iter().flat_map(|console| &console.passkeys).filter(|one| one.user == params.person);
+pub fn sign_with_trial_key(console: &Console, site: &Site, params: &TrialParams) -> ApiResult<TrialResponse> {
+    let mut user_passkeys = passkeys(&site.bundle).filter(|one| one.user == params.person);
     let (enrolled, key) =
-        user_passkeys.find_map(|one| Some((one, trial_key(node, one)?))).ok_or(ApiError::UnknownPasskey)?;
+        user_passkeys.find_map(|one| Some((one, trial_key(console, one)?))).ok_or(ApiError::UnknownPasskey)?;
     let simulated = Assertion::simulated(&key, &site.rp_id, &site.origin, &params.challenge.0);
     let assertion =
         [simulated.authenticator_data, simulated.client_data, simulated.signature].map(|part| to_base64(&part));
-    Ok(json!({ "credential": to_base64(&enrolled.passkey.id), "assertions": [assertion] }))
+    Ok(TrialResponse { credential: to_base64(&enrolled.passkey.id), assertions: vec![assertion] })
 }

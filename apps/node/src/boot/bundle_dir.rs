@@ -14,11 +14,15 @@ const BUNDLE_FILE_MAX_BYTES: u64 = tally_policy::BUNDLE_MAX_BYTES as u64;
 /// # Errors
 /// When it cannot be read, or is not a valid bundle: with file, line and column.
 pub fn load_bundle(dir: &Path) -> anyhow::Result<Bundle> {
-    let mut files = BTreeMap::new();
-    read_files(dir, dir, &mut files)?;
     let dir_name = dir.display();
-    Bundle::load(&files)
+    Bundle::load(&read(dir)?)
         .with_context(|| format!("the policy bundle {dir_name} is not valid (`tally policy check {dir_name}`)"))
+}
+
+/// Reads a bundle's files without loading them.
+pub(super) fn read(dir: &Path) -> anyhow::Result<tally_policy::Files> {
+    let mut files = BTreeMap::new();
+    read_files(dir, dir, &mut files).map(|()| files)
 }
 
 fn read_files(root: &Path, dir: &Path, files: &mut BTreeMap<String, Vec<u8>>) -> anyhow::Result<()> {

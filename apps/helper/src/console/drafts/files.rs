@@ -1,18 +1,17 @@
-//! Stores signed drafts in the node's data directory.
+//! Stores signed drafts in the helper's working directory.
 
 use crate::clock::now;
-use crate::node::Node;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use tally_domain::{Digest, Reason, Refusal};
 use tally_policy::{Bundle, SignedBundle};
 
-/// The subdirectory of the data directory for signed drafts, and their maximum number. Drafts become obsolete when
+/// The directory for signed drafts, and their maximum number. Drafts become obsolete when
 /// their predecessor is replaced.
 const DRAFTS_DIR: &str = "drafts";
 const DRAFTS_MAX: usize = 32;
 
-fn path(node: &Node, digest: Digest) -> PathBuf {
-    node.config.data_dir.join(DRAFTS_DIR).join(format!("{digest}.bundle"))
+fn path(digest: Digest) -> PathBuf {
+    Path::new(DRAFTS_DIR).join(format!("{digest}.bundle"))
 }
 
 /// A stored draft.
@@ -22,16 +21,16 @@ pub struct StoredDraft {
 }
 
 /// The drafts that follow the active bundle, and the second bundles that follow those. Obsolete drafts are removed.
-pub fn all(node: &Node, active: &Bundle) -> Vec<StoredDraft> {
-    let files = std::fs::read_dir(node.config.data_dir.join(DRAFTS_DIR)).into_iter().flatten().flatten();
+pub fn all(active: &Bundle) -> Vec<StoredDraft> {
+    let files = std::fs::read_dir(DRAFTS_DIR).into_iter().flatten().flatten();
     let load_if_live = |file: std::fs::DirEntry| {
         let signed = SignedBundle::from_bytes(&std::fs::read(file.path()).ok()?).ok()?;
         let is_valid = signed.header().validity.is_some_and(|valid| now() < valid.not_after);
         let (is_live, digest) = (is_valid && signed.header().version > active.version(), signed.digest());
         if !is_live {
-            remove(node, digest);
+            remove(digest);
         }
-        (is_live && file.path() == path(node, digest)).then_some(StoredDraft { digest, signed })
+        (is_live && file.path() == path(digest)).then_some(StoredDraft { digest, signed })
     };
     let mut drafts: Vec<_> = files.filter_map(load_if_live).collect();
     let firsts = drafts.iter().filter(|draft| draft.signed.header().previous == Some(active.digest()));
@@ -41,13 +40,14 @@ pub fn all(node: &Node, active: &Bundle) -> Vec<StoredDraft> {
 }
 
 /// Stores a draft beside the `others`, or replaces it.
-pub fn store(node: &Node, signed: &SignedBundle, others: &[StoredDraft]) -> Result<(), Refusal> {
-    let (folder, path) = (node.config.data_dir.join(DRAFTS_DIR), path(node, signed.digest()));
+pub fn store(signed: &SignedBundle, others: &[StoredDraft]) -> Result<(), Refusal> {
+    let folder = Path::new(DRAFTS_DIR);
+    let path = path(signed.digest());
     if others.len() >= DRAFTS_MAX && !path.exists() {
         return Err(Reason::Overloaded.into());
     }
     let write = || {
-        std::fs::create_dir_all(&folder)?;
+        std::fs::create_dir_all(folder)?;
         std::fs::write(folder.join("new"), signed.to_bytes())?;
         std::fs::File::open(folder.join("new"))?.sync_all()?;
         std::fs::rename(folder.join("new"), &path)
@@ -55,8 +55,8 @@ pub fn store(node: &Node, signed: &SignedBundle, others: &[StoredDraft]) -> Resu
     write().map_err(|error| Refusal::new(Reason::Storage).with("detail", error.to_string()))
 }
 
-pub fn remove(node: &Node, digest: Digest) {
-    if let Err(error) = std::fs::remove_file(path(node, digest)) {
+pub fn remove(digest: Digest) {
+    if let Err(error) = std::fs::remove_file(path(digest)) {
         tracing::warn!(%error, "cannot remove an obsolete draft");
     }
 }

@@ -13,14 +13,14 @@ use tally_policy::Bundle;
 ///
 /// # Errors
 /// `BUNDLE_EDITION`, which names the nodes.
-pub fn check(ctx: &BundleContext, active: &Bundle, next: &Bundle, gone: &BTreeSet<NodeName>) -> Result<(), Refusal> {
-    if next.edition() <= active.edition() {
+pub fn check(ctx: &BundleContext, active: &Bundle, next: Edition, gone: &BTreeSet<NodeName>) -> Result<(), Refusal> {
+    if next <= active.edition() {
         return Ok(());
     }
     let others =
         active.roster().nodes.iter().map(|n| &n.name).filter(|name| *name != ctx.name() && !gone.contains(name));
     let reported = others.map(|name| (name, ctx.peers.status(name).edition));
-    refusal(next.edition(), reported).map_or(Ok(()), Err)
+    refusal(next, reported).map_or(Ok(()), Err)
 }
 
 /// Refuses to change membership or exclude nodes from a quorum while a remaining node may run version 0.1, which

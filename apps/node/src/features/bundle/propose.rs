@@ -19,8 +19,7 @@ use tally_ports::store::{BundleWrite, Write, WriteBatch};
 use tally_proto::v1;
 use tally_signer::veto::SignedVeto;
 
-/// Maximum length of a bundle error description. It goes into error metadata, which gRPC limits to 8 KiB.
-const DETAIL_MAX_CHARS: usize = 1_000;
+pub use tally_policy::refusal;
 
 /// Where a proposed bundle comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -109,7 +108,7 @@ pub(super) async fn store(ctx: &Arc<BundleContext>, bytes: &[u8], source: Source
     check_size(bytes, &next_bundle)?;
     let change = membership::change(&active, &next_bundle)?;
     if source == Source::Client {
-        editions::check(ctx, &active, &next_bundle, &bundle::consents::declared_gone(ctx, active.roster()))?;
+        editions::check(ctx, &active, next_bundle.edition(), &bundle::consents::declared_gone(ctx, active.roster()))?;
         membership::check(ctx, &active, &next_bundle, &change, &change.removed)?;
     }
     let changes = changes(&active, &next_bundle);
@@ -291,27 +290,4 @@ pub async fn store_veto(ctx: &Arc<BundleContext>, name: BundleName, message: Sig
 pub fn proposal(ctx: &BundleContext, name: BundleName) -> Result<v1::Proposal, Refusal> {
     let known = bundle::find(ctx, name)?.ok_or(Reason::BundleNotFound)?;
     Ok(bundle::encode::proposal_to_proto(ctx, &known))
-}
-
-/// The error for a bundle that fails to load or verify.
-pub fn refusal(e: &BundleVerifyError) -> Refusal {
-    let reason = match e {
-        BundleVerifyError::Oversized { .. } | BundleVerifyError::TooLarge { .. } => Reason::Oversized,
-        BundleVerifyError::Signature { .. }
-        | BundleVerifyError::TooFewSignatures { .. }
-        | BundleVerifyError::NoAdmins => Reason::BundleSignatures,
-        BundleVerifyError::Expired { .. }
-        | BundleVerifyError::NotYetValid { .. }
-        | BundleVerifyError::NotSchedulable { .. }
-        | BundleVerifyError::StartsAfterExpiry { .. } => Reason::BundleExpired,
-        BundleVerifyError::Forked { .. } => Reason::BundleForked,
-        BundleVerifyError::Downgraded { .. } => Reason::BundleDowngrade,
-        BundleVerifyError::Nodes(_) | BundleVerifyError::MixedNodeChange { .. } => Reason::BundleRoster,
-        BundleVerifyError::AlreadyActive => Reason::BundleSettled,
-        BundleVerifyError::BrokenChain { .. }
-        | BundleVerifyError::OtherCluster { .. }
-        | BundleVerifyError::OtherDigest { .. } => Reason::BundleChain,
-        _ => Reason::BundleInvalid,
-    };
-    Refusal::new(reason).with("detail", e.to_string().chars().take(DETAIL_MAX_CHARS).collect::<String>())
 }

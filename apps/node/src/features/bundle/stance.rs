@@ -91,7 +91,7 @@ impl Candidate {
         if !change.is_empty() {
             ctx.check_not_fenced()?;
         }
-        editions::check(ctx, active, next, excluded)
+        editions::check(ctx, active, next.edition(), excluded)
     }
 
     /// The checks, other than for a veto, that a proof overrides.

@@ -8,6 +8,7 @@ use super::FreezeContext;
 use crate::blocking;
 use futures_util::future::join_all;
 use std::collections::BTreeSet;
+use tally_channel::console::{Unstopped, UsableKey};
 use tally_domain::key::{KeyRecord, KeyState};
 use tally_domain::{KeyName, NodeName, Reason, Refusal, Scope, Tenant};
 use tally_ports::store::EpochState;
@@ -16,13 +17,6 @@ use tally_proto::v1;
 /// The smallest threshold of any key, so that fewer signers can use no threshold key.
 const THRESHOLD_MIN: usize = 2;
 
-/// A key, KEK or token domain that can still be used.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct UsableKey {
-    name: KeyName,
-    tenant: Tenant,
-}
-
 /// Reports what the nodes in `waiting` can still use. Names only the keys for which `is_visible` holds.
 pub async fn report(
     ctx: &FreezeContext,
@@ -30,13 +24,21 @@ pub async fn report(
     waiting: &[String],
     is_visible: impl Fn(&Tenant, &KeyName) -> bool,
 ) -> v1::ListUnstoppedResponse {
+    let Unstopped { keys, complete } = find(ctx, scope, waiting).await;
+    let visible = keys.iter().filter(|key| is_visible(&key.tenant, &key.name));
+    let names: Vec<_> = visible.map(|key| key.name.to_string()).collect();
+    v1::ListUnstoppedResponse { has_hidden: names.len() < keys.len(), names, complete }
+}
+
+/// Finds what the nodes in `waiting` can still use, of any tenant.
+pub async fn find(ctx: &FreezeContext, scope: &Scope, waiting: &[String]) -> Unstopped {
     let bundle = ctx.bundle();
     let nodes = || bundle.roster().nodes.iter().map(|node| node.name.clone());
     // This node may not have the bundle yet that adds a waiting node, nor the keys that were created on it.
     let knows_all_nodes = waiting.iter().all(|name| nodes().any(|node| node.as_str() == name));
     let waiting: Vec<_> = nodes().filter(|node| waiting.iter().any(|name| name == node.as_str())).collect();
     if waiting.is_empty() {
-        return v1::ListUnstoppedResponse { complete: knows_all_nodes, ..Default::default() };
+        return Unstopped { keys: Vec::new(), complete: knows_all_nodes };
     }
     let frozen: Vec<_> = nodes().filter(|node| node == ctx.name() || !waiting.contains(node)).collect();
     let answers = join_all(frozen.iter().map(|node| ask(ctx, node, scope, &waiting)).collect::<Vec<_>>()).await;
@@ -48,10 +50,8 @@ pub async fn report(
             informed.push(node);
         }
     }
-    let (visible, hidden): (Vec<_>, Vec<_>) = usable.iter().partition(|key| is_visible(&key.tenant, &key.name));
-    v1::ListUnstoppedResponse {
-        names: visible.iter().map(|key| key.name.to_string()).collect(),
-        has_hidden: !hidden.is_empty(),
+    Unstopped {
+        keys: Vec::from_iter(usable),
         complete: knows_all_nodes && is_complete(ctx, scope, &waiting, &informed),
     }
 }
