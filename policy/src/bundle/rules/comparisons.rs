@@ -158,20 +158,7 @@ impl Definitions<'_> {
                 require_known(text.contains('='), "typed data value", "a value is written `path=value`", Edition::One)
                     .or_else(|| check_typed_value(text, alternatives))
             }
-            Form::Chain => {
-                let want = "a CAIP-2 chain such as `eip155:1`, or an empty string";
-                let by_network = network_in(self.warnings.edition(), text).map(|network| network.chain().to_owned());
-                check_canonical(
-                    text,
-                    phrase!("literal.chain", "chain"),
-                    by_network.or_else(|| canonical::chain(text)),
-                    want,
-                )
-                .or_else(|| {
-                    let known = text.is_empty() || self.assets.has_chain(text);
-                    (!known).then(|| unlikely(phrase!("typo.chain", "assets.toml does not name this chain")))
-                })
-            }
+            Form::Chain => self.check_chain(text),
             Form::Digits => {
                 check_canonical(text, phrase!("literal.number", "number"), canonical::digits(text), "decimal digits")
             }
@@ -205,6 +192,17 @@ impl Definitions<'_> {
 }
 
 impl Definitions<'_> {
+    fn check_chain(&self, text: &str) -> Option<Finding> {
+        let want = "a CAIP-2 chain such as `eip155:1`, or an empty string";
+        let by_network = network_in(self.warnings.edition(), text).map(|network| network.chain().to_owned());
+        check_canonical(text, phrase!("literal.chain", "chain"), by_network.or_else(|| canonical::chain(text)), want)
+            .or_else(|| {
+                let known = text.is_empty() || self.assets.has_chain(text);
+                let why = phrase!("typo.chain", "assets.toml does not name this chain");
+                (!known).then(|| Finding::warning(text, Problem::PossibleTypo { given: text.into(), why }))
+            })
+    }
+
     /// Refuses a method that belongs to another action: rules see movements under `sign`, and allowances under
     /// `sign_allowance`.
     fn check_method_action(&self, form: Form, method: &str) -> Option<Finding> {
