@@ -11,7 +11,7 @@ use tally_domain::facts::{
 use tally_domain::{DerivationPath, Digest, KeyName};
 
 /// One payment.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Payout {
     /// The symbol that `assets.toml` gives the asset, or a currency's code.
     pub asset: Option<String>,
@@ -30,7 +30,7 @@ pub struct Payout {
 }
 
 /// What a request does apart from its payments.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct SideEffects {
     /// Movements between the key's own addresses: consolidations, or the outputs of a transaction that has only change.
     pub consolidations: Vec<Payout>,

@@ -99,9 +99,7 @@ async fn a_dropped_log_gives_the_same_answers_and_only_old_questions_need_the_ar
     // The node starts without its archive and its search index, and with two new sinks.
     cluster.stop(0);
     cluster.unmount_archive(0);
-    for name in ["activity.db", "activity.db-wal", "activity.db-shm"] {
-        drop(std::fs::remove_file(cluster.nodes[0].dir.join("data").join(name)));
-    }
+    std::fs::remove_dir_all(cluster.nodes[0].dir.join("data/console")).unwrap();
     let (receiver, signed) = (Receiver::start(None).await, "events = [\"request.signed\"]");
     let from_start = receiver.webhook("all", &format!("{signed}\nsince = \"beginning\""));
     sinks::configure(&cluster, 0, &(receiver.webhook("live", signed) + &from_start));

@@ -12,7 +12,7 @@ use crate::harness::requests::*;
 use crate::harness::sinks;
 use crate::harness::wait::{wait_for, wait_until};
 use crate::signing::export_logs;
-use tally_audit::verify::{BundleProblem, Problem, TrustedInputs, WarningKind, verify_together};
+use tally_audit_verify::verify::{BundleProblem, Problem, TrustedInputs, WarningKind, verify_together};
 use tally_client::{Client, RequestParams};
 use tally_domain::{HsmScheme, Purpose, Reason};
 use tally_proto::v1::{self, peer_service_client::PeerServiceClient};
@@ -146,12 +146,18 @@ async fn the_tolerance_changes_and_a_key_is_given_up(cluster: &Cluster, active: 
     assert_signs(cluster, 1).await;
 }
 
-async fn audit(cluster: &Cluster, chain: &[&TestBundle], old_log: tally_audit::verify::ExportedLog) {
+async fn audit(cluster: &Cluster, chain: &[&TestBundle], old_log: tally_audit_verify::verify::ExportedLog) {
     let bundles = admins::bundles(chain);
     let basis = TrustedInputs::from(chain[0].bundle.roster()).with_bundles(&bundles);
     sinks::assert_emitted(cluster, 0, &["node.left"]).await;
     sinks::assert_emitted(cluster, 2, &["node.joined"]).await;
     for (i, is_new) in [(0, false), (2, true)] {
+        // Without its index, a new machine does not know when it joined.
+        let index = cluster.nodes[i].dir.join("data/console/activity.db");
+        std::fs::create_dir_all(&index).unwrap();
+        let listed = cluster.at(i).search_requests(Default::default(), 1, None).await.unwrap();
+        assert_eq!(listed.complete_since.is_some(), is_new);
+        std::fs::remove_dir(index).unwrap();
         let period = tally_domain::UnixMillis(0)..admins::now();
         let indexed = async || {
             let report = cluster.at(i).report(tally_client::Tenants::Own, period.clone(), "en").await.unwrap();

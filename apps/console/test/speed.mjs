@@ -22,7 +22,7 @@ async function grow() {
   for (let number = 0; number < Number(keyCount); number++)
     await cluster.tally(`key create key-${number} --scheme ed25519 --threshold 2 --purpose transaction`);
   await cluster.down();
-  execFileSync(fill, [join(folder, "node-1/data/activity.db"), "acme", requestCount], { stdio: "inherit" });
+  execFileSync(fill, [join(folder, "node-1/data/console/activity.db"), "acme", requestCount], { stdio: "inherit" });
   await cluster.up();
 }
 

@@ -4,7 +4,6 @@ pub mod health;
 pub mod reload;
 
 use crate::clock::now;
-use crate::features::activity::ActivityContext;
 use crate::features::archive::ArchiveContext;
 use crate::features::backup::BackupContext;
 use crate::features::backup::state::Backups;
@@ -59,7 +58,6 @@ pub struct Node {
     pub key: Arc<KeyContext>,
     pub reshare: Arc<ReshareContext>,
     pub events: Arc<EventsContext>,
-    pub activity: Arc<ActivityContext>,
     pub archiver: Arc<ArchiveContext>,
     /// The store, for maintenance that is not part of its port.
     pub sqlite: Arc<SqliteStore>,
@@ -108,7 +106,6 @@ impl Node {
         let key = KeyContext::new(&pipeline, &backup, &hsm_backup, &bundles, &kek, &vault, &sign);
         let reshare = ReshareContext::new(&pipeline, &bans, &shares, &bundles, &sign, &key);
         let events = EventsContext::new(&pipeline, &bundles, &log, Sinks::new(store.clone()));
-        let activity = ActivityContext::new(&pipeline, &log, &events);
         let archiver = ArchiveContext::new(&pipeline, &backup, &log, &events);
         Ok(Self {
             sqlite: store.clone(),
@@ -130,7 +127,6 @@ impl Node {
             key,
             reshare,
             events,
-            activity,
             archiver,
             tls,
             connections: Connections::new(core.metrics.clone()),

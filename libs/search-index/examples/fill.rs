@@ -1,6 +1,6 @@
 //! Adds synthetic requests from the last 90 days to the index of a stopped test node, to measure the console's screens.
 //!
-//!     cargo run --release -p tally-activity --example fill -- DATA_DIR/activity.db TENANT COUNT
+//!     cargo run --release -p tally-activity --example fill -- DATA_DIR/console/activity.db TENANT COUNT
 
 #[path = "../benches/support/synthetic.rs"]
 mod synthetic;

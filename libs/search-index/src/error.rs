@@ -16,7 +16,7 @@ pub enum ActivityError {
     Log(Refusal),
     /// A stored payment has an amount that is not a decimal number.
     #[error(
-        "the search index has an invalid amount; stop the node and delete activity.db, which the node then rebuilds"
+        "the search index has an invalid amount; stop the node and delete console/activity.db, which is then rebuilt"
     )]
     InvalidAmount,
     /// A search field is invalid.

@@ -11,8 +11,8 @@ use std::fs::OpenOptions;
 use std::ops::Range;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
-use tally_domain::{Digest, RequestId, Tenant, UnixMillis};
-use tally_events::{CloudEvent, Kind, Log, Position, Reader};
+use tally_domain::{Refusal, UnixMillis};
+use tally_events::{IndexPage, Unread};
 
 /// The index of one log.
 pub struct Index {
@@ -103,10 +103,15 @@ impl Index {
     ///
     /// # Errors
     /// [`ActivityError`].
-    pub fn catch_up(&mut self, reader: &mut Reader<impl Log>, end: u64) -> Result<u64, ActivityError> {
+    pub fn catch_up(
+        &mut self,
+        end: u64,
+        read: impl FnOnce(Unread) -> Result<Option<IndexPage>, Refusal>,
+    ) -> Result<u64, ActivityError> {
         let transaction = self.connection.transaction()?;
         let from = Cursor::load(&transaction)?;
-        let reached = index_page(&transaction, reader, from, end)?;
+        let page = read(Unread { entries: from.next..end, last_hash: from.last_hash })?;
+        let reached = page.map(|page| index_page(&transaction, &page)).transpose()?;
         match reached {
             Some(cursor) if cursor == from => {}
             Some(cursor) => cursor.store(&transaction)?,
@@ -141,49 +146,24 @@ impl Index {
     }
 }
 
-/// Indexes one page of entries before `end`. Returns `None` if the cursor belongs to a different log.
-pub(crate) fn index_page(
-    c: &Connection,
-    reader: &mut Reader<impl Log>,
-    from: Cursor,
-    end: u64,
-) -> Result<Option<Cursor>, ActivityError> {
-    if from.next > end || from.last_hash.is_some() && hash_before(reader, from.next)? != from.last_hash {
-        return Ok(None);
-    }
-    let page = reader.page(Position::at(from.next), end)?;
+/// Indexes one page, and returns where indexing continues.
+pub(crate) fn index_page(c: &Connection, page: &IndexPage) -> Result<Cursor, ActivityError> {
     for event in &page.events {
-        let (kind, entry, time) = (event.kind, event.position.entry, event.time);
+        let entry = event.position.entry;
         let data = event.json().get_mut("data").map(serde_json::Value::take).unwrap_or_default();
-        let reason = if kind == Kind::Rejected { reader.rejection_reason(event)? } else { String::new() };
-        let indexed = IndexEvent { kind, entry, time, data, reason };
-        apply(c, &indexed, || details(reader, &indexed, event))?;
+        let reason = page.reasons.get(&entry).cloned().unwrap_or_default();
+        let indexed = IndexEvent { kind: event.kind, entry, time: event.time, data, reason };
+        apply(c, &indexed, || Ok(page.details.get(indexed.text("intent")).cloned().unwrap_or_default()))?;
     }
     if !page.events.is_empty() {
         trigrams::add_queued(c)?;
     }
-    let next = page.next.entry;
-    Ok(Some(if next == from.next { from } else { Cursor { next, last_hash: hash_before(reader, next)? } }))
-}
-
-fn hash_before(reader: &Reader<impl Log>, entry: u64) -> Result<Option<[u8; 32]>, ActivityError> {
-    Ok(reader.entry_hash(entry.saturating_sub(1))?.map(|hash| hash.0))
+    Ok(Cursor { next: page.next, last_hash: page.last_hash })
 }
 
 pub(crate) fn clear(c: &Connection) -> rusqlite::Result<()> {
     trigrams::clear(c)?;
     TABLES.iter().try_for_each(|table| c.execute_batch(&format!("DELETE FROM {table}")))
-}
-
-fn details(
-    reader: &mut Reader<impl Log>,
-    indexed: &IndexEvent,
-    event: &CloudEvent,
-) -> Result<tally_events::RequestDetails, ActivityError> {
-    let intent = hex::decode(indexed.text("intent")).ok().and_then(|bytes| Digest::from_slice(&bytes));
-    let name = Tenant::parse(indexed.text("tenant")).ok().zip(RequestId::from_hex(indexed.text("request")));
-    let Some(((tenant, id), intent)) = name.zip(intent) else { return Ok(tally_events::RequestDetails::default()) };
-    Ok(reader.details(&tenant, id, intent, event)?.unwrap_or_default())
 }
 
 impl ActivityError {

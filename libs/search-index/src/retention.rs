@@ -10,10 +10,10 @@ use crate::index::{Cursor, Index, clear, index_page};
 use crate::outflow;
 use crate::schema::REQUEST_TABLES;
 use crate::totals::DAY_MS;
-use rusqlite::{Connection, OptionalExtension as _, params};
+use rusqlite::{Connection, params};
 use std::ops::Range;
 use tally_domain::UnixMillis;
-use tally_events::{Log, Reader};
+use tally_events::{IndexPage, Unread};
 
 /// Requests that are deleted in one transaction, which takes tens of milliseconds.
 const PRUNE_REQUESTS: usize = 1_000;
@@ -25,9 +25,15 @@ pub struct Gap {
     pub entries: Range<u64>,
     /// The time of the entry that follows them.
     pub until: UnixMillis,
+    last_hash: Option<[u8; 32]>,
 }
 
 impl Gap {
+    /// What to read for [`Index::fill`].
+    pub fn unread(&self) -> Unread {
+        Unread { entries: self.entries.clone(), last_hash: self.last_hash }
+    }
+
     /// The earliest start of a report that does not depend on these entries.
     pub fn next_day(&self) -> UnixMillis {
         UnixMillis(self.until.0 - self.until.0 % DAY_MS).plus(DAY_MS)
@@ -52,20 +58,24 @@ impl Index {
 
     /// The gaps, oldest first.
     pub fn gaps(&self) -> Result<Vec<Gap>, ActivityError> {
-        let mut query = self.connection.prepare_cached("SELECT next, end_leaf, end_time FROM gap ORDER BY end_leaf")?;
+        let mut query =
+            self.connection.prepare_cached("SELECT next, end_leaf, end_time, hash FROM gap ORDER BY end_leaf")?;
         let gaps = query.query_map([], |row| {
             let [next, end, time] = [row.get(0)?, row.get(1)?, row.get(2)?].map(i64::cast_unsigned);
-            Ok(Gap { entries: next..end, until: UnixMillis(time) })
+            Ok(Gap { entries: next..end, until: UnixMillis(time), last_hash: row.get(3)? })
         })?;
         Ok(gaps.collect::<Result<_, _>>()?)
     }
 
     /// Indexes the next page of a gap. Empties the index if the log differs from the one indexed before the gap.
-    pub fn fill(&mut self, gap: &Gap, reader: &mut Reader<impl Log>) -> Result<(), ActivityError> {
-        let (transaction, end) = (self.connection.transaction()?, gap.entries.end.cast_signed());
-        let cursor = transaction.query_one("SELECT next, hash FROM gap WHERE end_leaf = ?1", [end], Cursor::read);
-        let Some(cursor) = cursor.optional()? else { return Ok(()) };
-        match index_page(&transaction, reader, cursor, gap.entries.end)? {
+    pub fn fill(&mut self, gap: &Gap, page: Option<IndexPage>) -> Result<(), ActivityError> {
+        // Another caller may have indexed this page while it was being read.
+        if !self.gaps()?.contains(gap) {
+            return Ok(());
+        }
+        let transaction = self.connection.transaction()?;
+        let end = gap.entries.end.cast_signed();
+        match page.map(|page| index_page(&transaction, &page)).transpose()? {
             None => clear(&transaction)?,
             Some(Cursor { next, last_hash }) => {
                 let sql = "UPDATE gap SET next = ?2, hash = ?3 WHERE end_leaf = ?1";

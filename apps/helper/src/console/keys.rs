@@ -5,20 +5,21 @@ mod addresses;
 mod backups;
 mod entry;
 
-pub use backups::{BackupStates, backup_summary};
+pub use access::VisibleKeys;
+pub use backups::{BackupSummary, backup_state};
+pub use entry::{Key, Record, is_match, listed, visible};
 
+use super::Console;
 use super::response::{ApiError, ApiResult};
 use super::sessions::ConsoleUser;
 use crate::blocking;
-use crate::features::activity::balances::{self, SignedBalances};
-use crate::features::shares;
-use crate::node::Node;
-use addresses::Addresses;
-use backups::BackupState;
-use entry::Key;
-use serde::Deserialize;
-use serde_json::{Value, json};
-use tally_domain::{DerivationPath, KekVersion, Material, NodeName, Refusal};
+use addresses::{Addresses, PathAddresses};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use tally_channel::inventory::{BackupState, GetKeyHistory, KekVersion, KeyHistory, KeyKind, KeyState, ListBalances};
+use tally_domain::balances::Balances;
+use tally_domain::{ClientId, DerivationPath, KeyName, NodeName, Refusal, Tenant, UnixMillis};
+use tally_proto::v1;
 
 /// The number of keys per page. Each costs the derivation of its addresses.
 const PAGE_SIZE: usize = 25;
@@ -50,137 +51,190 @@ pub struct DeriveParams {
     path: String,
 }
 
-pub fn list(node: &Node, user: &ConsoleUser, params: &ListParams) -> ApiResult {
-    blocking::run(|| {
-        let (mut keys, backups) = (Key::all_visible(node, user), BackupStates::read(node));
-        let (visible, search) = (keys.len(), params.search.trim().to_lowercase());
-        let is_match = |name: &str| name.to_lowercase().contains(&search);
-        let lacks_backup = |key: &Key| backups.of_key(key).is_some_and(|state| state != BackupState::BackedUp);
-        keys.retain(|key| is_match(key.name().as_str()) || is_match(key.tenant().as_str()));
-        keys.retain(|key| !params.lacks_backup || lacks_backup(key));
-        let page: Vec<_> = keys.iter().skip(params.offset).take(PAGE_SIZE).collect();
-        let reports = balances::latest(node, |tenant| page.iter().any(|key| key.tenant() == tenant));
-        let rows: Vec<_> = page.iter().map(|key| overview(node, user, key, &backups, &reports)).collect();
-        Ok(json!({
-            "keys": rows, "matches": keys.len(), "visible": visible, "page_size": PAGE_SIZE,
-            "backups": backup_summary(node, user),
-        }))
-    })
+#[derive(Serialize)]
+pub struct KeyList {
+    keys: Vec<Overview>,
+    matches: usize,
+    visible: usize,
+    page_size: usize,
+    backups: BackupSummary,
 }
 
-pub fn get(node: &Node, user: &ConsoleUser, params: &KeyParams) -> ApiResult {
-    let key = Key::find_visible(node, user, &params.name)?;
-    blocking::run(|| {
-        let (backups, reports) = (BackupStates::read(node), balances::latest(node, |tenant| tenant == key.tenant()));
-        let details = match &key {
-            Key::Threshold(entry) => {
-                let row = node.store.key(key.name()).map_err(Refusal::from)?;
-                json!({ "epoch": entry.record.epoch.0, "shares_since": row.map(|row| row.updated_at.0) })
-            }
-            Key::Hsm(_) => {
-                let versions = node.kek.keks().versions(key.name());
-                let newest: Vec<_> = versions.iter().rev().take(KEK_VERSIONS_MAX).map(kek_version).collect();
-                json!({ "versions": newest, "version_count": versions.len() })
-            }
-        };
-        let addresses = addresses(user, &key);
-        Ok(json!({
-            "key": overview(node, user, &key, &backups, &reports), "details": details,
-            "holders": holders(node, user, &key, &backups),
-            "paths": addresses.as_ref().map(Addresses::declared).unwrap_or_default(),
-            "has_children": addresses.is_some_and(|addresses| addresses.root.chain_code.is_some()),
-            "treasury": user.bundle.treasury_paths(key.name()), "network": user.bundle.key_chain(key.name()),
-        }))
-    })
+/// What both the list and the key's own screen show.
+#[derive(Serialize)]
+struct Overview {
+    name: KeyName,
+    tenant: Tenant,
+    kind: KeyKind,
+    scheme: &'static str,
+    purpose: &'static str,
+    threshold: Option<[u32; 2]>,
+    home: Option<NodeName>,
+    imported: bool,
+    state: KeyState,
+    ceremony: Option<&'static str>,
+    backup: Option<BackupState>,
+    main: Option<PathAddresses>,
+    balances: Vec<Balance>,
+}
+
+#[derive(Serialize)]
+struct Balance {
+    client: ClientId,
+    reported_at: UnixMillis,
+    chain: String,
+    asset: String,
+    amount: Option<String>,
+    block: u64,
+    block_time: UnixMillis,
+    addresses: u64,
+}
+
+#[derive(Serialize)]
+pub struct KeyScreen {
+    key: Overview,
+    details: Details,
+    holders: Vec<Holder>,
+    paths: Vec<PathAddresses>,
+    has_children: bool,
+    treasury: Vec<String>,
+    network: Option<String>,
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Details {
+    Threshold { epoch: u32, shares_since: Option<UnixMillis> },
+    Hsm { version_count: usize, versions: Vec<KekVersion> },
+}
+
+#[derive(Serialize)]
+struct Holder {
+    node: String,
+    url: Option<String>,
+    share: String,
+    /// The reason why it cannot sign.
+    barred: String,
+    backup: Option<BackupState>,
+}
+
+pub async fn list(console: &Arc<Console>, user: &ConsoleUser, params: ListParams) -> ApiResult<KeyList> {
+    let mut keys = listed(console, user, "").await?;
+    let backups = BackupSummary::of(user, &keys);
+    let visible = keys.all.len();
+    let search = params.search.trim().to_lowercase();
+    keys.all.retain(|key| is_match(key, &search));
+    keys.all
+        .retain(|key| !params.lacks_backup || backup_state(key).is_some_and(|state| state != BackupState::BackedUp));
+    let matches = keys.all.len();
+    let mut page = Vec::new();
+    for summary in keys.all.into_iter().skip(params.offset).take(PAGE_SIZE) {
+        page.push(Key::read(console, summary).await?);
+    }
+    let reports = latest_balances(console, &page).await?;
+    let keys = blocking::run(|| page.iter().map(|key| overview(user, key, &reports)).collect());
+    Ok(KeyList { keys, matches, visible, page_size: PAGE_SIZE, backups })
+}
+
+pub async fn get(console: &Arc<Console>, user: &ConsoleUser, params: KeyParams) -> ApiResult<KeyScreen> {
+    let key = Key::find_visible(console, user, &params.name).await?;
+    let reports = latest_balances(console, std::slice::from_ref(&key)).await?;
+    let KeyHistory { shares_since, versions } = console.node.call(GetKeyHistory(key.name().clone())).await?;
+    let details = match &key.record {
+        Record::Threshold(record) => Details::Threshold { epoch: record.epoch.0, shares_since },
+        Record::Hsm(_) => Details::Hsm {
+            version_count: versions.len(),
+            versions: versions.into_iter().rev().take(KEK_VERSIONS_MAX).collect(),
+        },
+    };
+    let addresses = addresses(user, &key);
+    Ok(blocking::run(|| KeyScreen {
+        key: overview(user, &key, &reports),
+        details,
+        holders: key.holders.iter().map(|signer| holder(user, &key, signer.clone())).collect(),
+        paths: addresses.as_ref().map(Addresses::declared).unwrap_or_default(),
+        has_children: addresses.is_some_and(|addresses| addresses.root.chain_code.is_some()),
+        treasury: user.bundle.treasury_paths(key.name()),
+        network: user.bundle.key_chain(key.name()).map(str::to_owned),
+    }))
 }
 
 /// The addresses of a key at a path that the user has typed.
-pub fn derive(node: &Node, user: &ConsoleUser, params: &DeriveParams) -> ApiResult {
-    let key = Key::find_visible(node, user, &params.name)?;
+pub async fn derive(console: &Arc<Console>, user: &ConsoleUser, params: DeriveParams) -> ApiResult<PathAddresses> {
+    let key = Key::find_visible(console, user, &params.name).await?;
     let path = DerivationPath::parse(&params.path).map_err(ApiError::invalid_parameter)?;
     let derived = blocking::run(|| addresses(user, &key)?.at(&path));
-    Ok(json!(derived.ok_or_else(|| ApiError::invalid_parameter("the key has no address at this path"))?))
+    derived.ok_or_else(|| ApiError::invalid_parameter("the key has no address at this path"))
 }
 
 /// The URL of a node's console, if the bundle lists one.
-pub fn console_url<'a>(user: &'a ConsoleUser, node: &NodeName) -> Option<&'a str> {
-    user.bundle.console()?.relying_party.consoles.get(node).map(String::as_str)
+pub fn console_url(user: &ConsoleUser, node: &NodeName) -> Option<String> {
+    user.bundle.console()?.relying_party.consoles.get(node).cloned()
 }
 
 fn addresses<'a>(user: &'a ConsoleUser, key: &'a Key) -> Option<Addresses<'a>> {
     Some(Addresses { bundle: &user.bundle, key: key.name(), root: key.wallet()? })
 }
 
-/// What both the list and the key's own screen show.
-fn overview(
-    node: &Node,
-    user: &ConsoleUser,
-    key: &Key,
-    backups: &BackupStates<'_>,
-    reports: &[SignedBalances],
-) -> Value {
-    let (kind, scheme, purpose) = match key {
-        Key::Threshold(entry) => ("threshold", entry.record.scheme.as_str(), entry.record.purpose.as_str()),
-        Key::Hsm(entry) => {
-            let kind = if matches!(entry.record.material, Material::Kek { .. }) { "kek" } else { "hsm" };
-            (kind, entry.record.algorithm(), entry.record.purpose.as_str())
-        }
+fn overview(user: &ConsoleUser, key: &Key, reports: &[Balances]) -> Overview {
+    let common = |scheme, purpose| Overview {
+        name: key.name().clone(),
+        tenant: key.summary.tenant.clone(),
+        kind: key.summary.kind,
+        scheme,
+        purpose,
+        threshold: None,
+        home: None,
+        imported: false,
+        state: key.summary.state,
+        ceremony: key.ceremony(&user.bundle),
+        backup: backup_state(&key.summary),
+        main: addresses(user, key).and_then(|addresses| addresses.main()),
+        balances: reported_balances(key, reports),
     };
-    let (threshold, home, imported) = match key {
-        Key::Threshold(entry) => {
-            let threshold = entry.record.threshold;
-            (Some([threshold.t(), threshold.n()]), None, entry.record.imported)
+    match &key.record {
+        Record::Threshold(record) => Overview {
+            threshold: Some([record.threshold.t().into(), record.threshold.n().into()]),
+            imported: record.imported,
+            ..common(record.scheme.as_str(), record.purpose.as_str())
+        },
+        Record::Hsm(record) => {
+            Overview { home: Some(record.home.clone()), ..common(record.algorithm(), record.purpose.as_str()) }
         }
-        Key::Hsm(entry) => (None, Some(entry.record.home.as_str()), false),
-    };
-    json!({
-        "name": key.name().as_str(), "tenant": key.tenant().as_str(), "kind": kind, "scheme": scheme,
-        "purpose": purpose, "threshold": threshold, "home": home, "imported": imported, "state": key.state(node),
-        "ceremony": key.ceremony(&user.bundle), "backup": backups.of_key(key),
-        "main": addresses(user, key).and_then(|addresses| addresses.main()),
-        "balances": reported_balances(key, reports),
-    })
+    }
+}
+
+/// The summaries of the keys' tenants. The node has verified their signatures.
+async fn latest_balances(console: &Console, keys: &[Key]) -> Result<Vec<Balances>, Refusal> {
+    let tenants = keys.iter().map(|key| key.summary.tenant.clone()).collect();
+    let envelopes = console.node.call(ListBalances(tenants)).await?;
+    Ok(envelopes.iter().filter_map(|envelope| Balances::read_unverified(&envelope.0)).collect())
 }
 
 /// The key's balances in each client's latest summary, newest summary first.
-fn reported_balances(key: &Key, reports: &[SignedBalances]) -> Vec<Value> {
-    let summaries = reports.iter().map(|signed| &signed.summary).filter(|summary| summary.tenant == *key.tenant());
+fn reported_balances(key: &Key, reports: &[Balances]) -> Vec<Balance> {
+    let summaries = reports.iter().filter(|summary| summary.tenant == key.summary.tenant);
     let balances = summaries.flat_map(|summary| {
         // A summary is sorted by key.
         let first = summary.balances.partition_point(|balance| balance.key < *key.name());
         summary.balances.iter().skip(first).take_while(|balance| balance.key == *key.name()).map(move |balance| {
-            json!({
-                "client": summary.client.as_str(), "reported_at": summary.at.0, "chain": balance.chain,
-                "asset": balance.asset, "amount": balance.amount, "block": balance.block,
-                "block_time": balance.block_time.0, "addresses": balance.addresses,
-            })
+            Balance {
+                client: summary.client.clone(),
+                reported_at: summary.at,
+                chain: balance.chain.clone(),
+                asset: balance.asset.clone(),
+                amount: balance.amount.clone(),
+                block: balance.block,
+                block_time: balance.block_time,
+                addresses: balance.addresses,
+            }
         })
     });
     balances.take(BALANCES_MAX).collect()
 }
 
-/// Each holder with its share's state, the reason why it cannot sign (`barred`), and its backup.
-fn holders(node: &Node, user: &ConsoleUser, key: &Key, backups: &BackupStates<'_>) -> Vec<Value> {
-    let backups = backups.by_holder(key);
-    let holder = |name: &NodeName, share: &str, barred: &str| {
-        let backup = backups.iter().find(|(holder, _)| *holder == name).map(|(_, state)| state);
-        json!({
-            "node": name.as_str(), "url": console_url(user, name), "share": share, "barred": barred, "backup": backup,
-        })
-    };
-    match key {
-        Key::Threshold(entry) => {
-            let signers = entry.record.participants.iter().zip(shares::signers(&node.shares, entry));
-            signers.map(|(name, signer)| holder(name, &signer.share, &signer.barred)).collect()
-        }
-        Key::Hsm(entry) => {
-            let home = &entry.record.home;
-            let is_reachable = home == node.name() || node.peers.status(home).reachable;
-            vec![holder(home, "", if is_reachable { "" } else { "away" })]
-        }
-    }
-}
-
-fn kek_version(version: &KekVersion) -> Value {
-    json!({ "number": version.number.0, "state": version.state.as_str(), "created_at": version.created_at.0 })
+fn holder(user: &ConsoleUser, key: &Key, v1::KeySigner { node, share, barred }: v1::KeySigner) -> Holder {
+    let backup = key.summary.backups.iter().find(|(holder, _)| holder.as_str() == node).map(|(_, state)| *state);
+    let url = NodeName::parse(&node).ok().and_then(|name| console_url(user, &name));
+    Holder { node, url, share, barred, backup }
 }

@@ -5,106 +5,133 @@ mod authority;
 mod findings;
 mod freezes;
 mod machine;
-mod origin;
 
 pub use actions::{freeze_or_veto, unfreeze};
 pub use authority::{find_keys, to_freeze};
 
+use super::Console;
+use super::keys::VisibleKeys;
 use super::response::ApiResult;
-use super::rules::proposals;
+use super::rules::{Proposal, proposals};
 use super::sessions::ConsoleUser;
-use crate::api::health::{self, certificates, refresh};
-use crate::api::visibility::Visibility;
-use crate::blocking;
 use crate::clock::now;
-use crate::features::backup;
-use crate::features::backup::health::DRILL_INTERVAL_MS;
-use crate::net::links::PeerStatus;
-use crate::node::Node;
-use serde_json::{Value, json};
+use serde::Serialize;
 use std::sync::Arc;
-use tally_domain::NodeName;
-use tally_domain::health::{FindingKind, Outage};
+use tally_channel::Proto;
+use tally_channel::inventory::{Finding, GetHealth, GetMachine, Health, NodeState};
 use tally_domain::roster::RosterNode;
+use tally_domain::{NodeName, UnixMillis};
 use tally_policy::Screen;
+use tally_proto::v1;
 
 /// How far ahead expiry and due dates are shown.
 const MONTH_MS: u64 = 31 * 24 * 60 * 60 * 1_000;
 
-/// Answers with [`summary`].
-pub fn status(node: &Node, user: &ConsoleUser) -> ApiResult {
+#[derive(Serialize)]
+pub struct Summary {
+    nodes: Vec<Node>,
+    findings: Vec<Finding>,
+    freezes: Vec<freezes::Freeze>,
+    ends: Vec<Expiry>,
+}
+
+#[derive(Serialize)]
+struct Node {
+    name: NodeName,
+    role: &'static str,
+    state: NodeState,
+    /// The active bundle's version, if the node has that bundle.
+    bundle: Option<u64>,
+    #[serde(flatten)]
+    details: NodeDetails,
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum NodeDetails {
+    Own { version: String, started: UnixMillis },
+    // Heartbeats carry the newest edition that a peer supports, but not its program's version.
+    Peer { edition: Option<u32>, heard: Option<u64>, clock_ms: Option<i64> },
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord, Serialize)]
+struct Expiry {
+    at: u64,
+    what: String,
+    name: String,
+}
+
+#[derive(Serialize)]
+pub struct Operations {
+    health: Summary,
+    frozen: Vec<freezes::FrozenScope>,
+    unfreezes: Vec<freezes::Unfreeze>,
+    proposals: Vec<Proposal>,
+    #[serde(flatten)]
+    machine: machine::Parts,
+}
+
+/// The nodes, findings, freezes and expiry dates. The node reads only memory.
+pub async fn status(console: &Arc<Console>, user: &ConsoleUser) -> ApiResult<Summary> {
     user.check_access(Screen::Nodes)?;
-    Ok(blocking::run(|| summary(node, user)))
+    let keys = VisibleKeys::read(console, user).await?;
+    let health = console.node.call(GetHealth).await?;
+    Ok(summary(console, user, &keys, &health))
 }
 
-/// The nodes, findings, freezes and expiry dates. Reads only memory. The caller checks the user's access.
-pub fn summary(node: &Node, user: &ConsoleUser) -> Value {
-    let nodes: Vec<_> = user.bundle.roster().nodes.iter().map(|one| node_json(node, user, one)).collect();
-    let freezes: Vec<_> = freezes::visible(node, user).iter().map(freezes::freeze_json).collect();
-    json!({
-        "nodes": nodes, "findings": findings::visible(node, user), "freezes": freezes, "ends": expiries(node, user),
-    })
-}
-
-/// Everything that the screen shows. Probes the HSM, and reads the store unless it has failed.
-pub async fn operations(node: &Arc<Node>, user: &ConsoleUser) -> ApiResult {
+/// Everything that the screen shows. The node probes the HSM, and reads the store unless it has failed.
+pub async fn operations(console: &Arc<Console>, user: &ConsoleUser) -> ApiResult<Operations> {
     user.check_access(Screen::Nodes)?;
-    let hsm = refresh::for_status(node).await;
-    let has_store = health::outage(node) != Some(Outage::Store);
-    let pending = if has_store { freezes::pending_unfreezes(node, user).await? } else { Vec::new() };
-    blocking::run(|| {
-        // A user who may veto must be able to see the proposals.
-        let may_veto = has_store && !user.access.clients.is_empty();
-        let proposals = if may_veto { proposals(node, user)? } else { Vec::new() };
-        Ok(json!({
-            "health": summary(node, user), "frozen": freezes::by_scope(node, user, has_store), "unfreezes": pending,
-            "hsms": machine::hsms(hsm), "replicas": machine::replicas(node), "backups": machine::backups(node, user),
-            "archive": machine::archive(node, has_store), "sinks": machine::sinks(node, user), "proposals": proposals,
-        }))
+    let keys = VisibleKeys::read(console, user).await?;
+    // This call comes first, because its probes update the health.
+    let machine = console.node.call(GetMachine(keys.names())).await?;
+    let health = console.node.call(GetHealth).await?;
+    let has_store = health.state != NodeState::StoreDown;
+    // A user who may veto must be able to see the proposals.
+    let may_veto = has_store && !user.access.clients.is_empty();
+    Ok(Operations {
+        health: summary(console, user, &keys, &health),
+        frozen: freezes::by_scope(console, user, &keys, &health).await?,
+        unfreezes: if has_store { freezes::pending_unfreezes(console, user, &health).await? } else { Vec::new() },
+        proposals: if may_veto { proposals(console, user).await? } else { Vec::new() },
+        machine: machine::parts(user, &health, machine),
     })
 }
 
-/// Whether the user may see everything of the tenant to which the client with this ID belongs.
-fn sees_client(user: &ConsoleUser, id: &str) -> bool {
-    let mut clients = user.bundle.roster().clients.iter();
-    clients.any(|client| client.id.as_str() == id && user.sees_whole_tenant(&client.tenant))
-}
-
-fn node_json(node: &Node, user: &ConsoleUser, RosterNode { name, role, .. }: &RosterNode) -> Value {
-    if name == node.name() {
-        return json!({
-            "name": name, "role": role.as_str(), "state": own_state(node), "version": env!("CARGO_PKG_VERSION"),
-            "bundle": user.bundle.version(), "started": node.started_at.0,
-        });
-    }
-    let status = node.peers.status(name);
-    let has_same_bundle = status.bundle_digest == user.bundle.digest().0;
-    json!({
-        "name": name, "role": role.as_str(), "state": peer_state(&status, has_same_bundle),
-        // Heartbeats carry the newest edition that a peer supports, but not its program's version.
-        "edition": status.edition, "bundle": has_same_bundle.then(|| user.bundle.version()),
-        "heard": status.last_seen.map(|at| at.0), "clock_ms": status.incarnation.map(|_| status.clock_offset_ms),
-    })
-}
-
-fn own_state(node: &Node) -> &'static str {
-    let lacks_hsm = node.health.measurements().hsm.as_ref().is_some_and(|finding| finding.kind == FindingKind::Hsm);
-    match health::outage(node) {
-        Some(Outage::Store) => "store",
-        _ if node.check_not_fenced().is_err() => "fenced",
-        _ if node.state_sync.in_progress() => "learning",
-        _ if lacks_hsm => "token",
-        _ => "well",
+fn summary(console: &Console, user: &ConsoleUser, keys: &VisibleKeys, health: &Health) -> Summary {
+    Summary {
+        nodes: user.bundle.roster().nodes.iter().filter_map(|one| node(console, user, health, one)).collect(),
+        findings: findings::visible(user, keys, health),
+        freezes: freezes::visible(keys, health).into_iter().map(freezes::Freeze::from).collect(),
+        ends: expiries(user, health),
     }
 }
 
-fn peer_state(peer: &PeerStatus, has_same_bundle: bool) -> &'static str {
+/// `None` if the node has left the roster during the call.
+fn node(console: &Console, user: &ConsoleUser, health: &Health, listed: &RosterNode) -> Option<Node> {
+    let name = listed.name.clone();
+    let role = listed.role.as_str();
+    if name == console.name {
+        let details = NodeDetails::Own { version: health.version.clone(), started: health.started_at };
+        return Some(Node { name, role, state: health.state, bundle: Some(user.bundle.version()), details });
+    }
+    let Proto(peer) = health.peers.iter().find(|peer| peer.0.node == name.as_str())?;
+    let bundle = (peer.bundle_digest == user.bundle.digest().0).then(|| user.bundle.version());
+    let details = NodeDetails::Peer {
+        edition: (peer.edition > 0).then_some(peer.edition),
+        heard: machine::time(peer.last_heard_ms),
+        clock_ms: peer.clock_known.then_some(peer.clock_offset_ms),
+    };
+    Some(Node { name, role, state: peer_state(peer, bundle.is_some()), bundle, details })
+}
+
+fn peer_state(peer: &v1::Peer, has_same_bundle: bool) -> NodeState {
     match peer {
-        _ if !peer.reachable => "away",
-        _ if peer.fenced => "fenced",
-        _ if peer.syncing => "learning",
-        _ if !has_same_bundle => "behind",
-        _ => "well",
+        _ if !peer.reachable => NodeState::Away,
+        _ if peer.fenced => NodeState::Fenced,
+        _ if peer.learning => NodeState::Syncing,
+        _ if !has_same_bundle => NodeState::OtherBundle,
+        _ => NodeState::Well,
     }
 }
 
@@ -113,18 +140,15 @@ fn is_node(user: &ConsoleUser, name: &str) -> bool {
 }
 
 /// The expiry and due dates within a month, earliest first.
-fn expiries(node: &Node, user: &ConsoleUser) -> Vec<Value> {
-    let certificates = certificates::expiries(node, &Visibility::UNRESTRICTED);
-    let certificates = certificates
-        .iter()
-        .filter(|expiry| expiry.whose != "client" || sees_client(user, &expiry.name))
-        .map(|expiry| (expiry.not_after_ms, expiry.whose.as_str(), expiry.name.as_str()));
-    let bundle = user.bundle.header().validity.map(|validity| (validity.not_after.0, "bundle", ""));
-    let drill_passed_ms = backup::status::report(&node.backup, |_| false).drill_passed_ms;
-    let drill = (drill_passed_ms > 0).then_some((drill_passed_ms + DRILL_INTERVAL_MS, "drill", ""));
+fn expiries(user: &ConsoleUser, health: &Health) -> Vec<Expiry> {
+    let expiry = |at, what: &str, name: &str| Expiry { at, what: what.into(), name: name.into() };
+    let certificates =
+        health.certificates.iter().filter(|Proto(end)| end.whose != "client" || user.sees_client(&end.name));
+    let mut all: Vec<_> = certificates.map(|Proto(end)| expiry(end.not_after_ms, &end.whose, &end.name)).collect();
+    all.extend(user.bundle.header().validity.map(|validity| expiry(validity.not_after.0, "bundle", "")));
+    all.extend(health.drill_due_ms.map(|at| expiry(at, "drill", "")));
     let horizon = now().plus(MONTH_MS).0;
-    let mut all: Vec<_> =
-        certificates.chain(bundle).chain(drill).filter(|(at, ..)| (1..horizon).contains(at)).collect();
+    all.retain(|one| (1..horizon).contains(&one.at));
     all.sort_unstable();
-    all.iter().map(|(at, kind, name)| json!({ "at": at, "what": kind, "name": name })).collect()
+    all
 }

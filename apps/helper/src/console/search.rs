@@ -3,15 +3,15 @@
 //! In each response, `behind` is the number of audit log entries that have not been indexed yet. An export returns no
 //! rows until it is zero.
 
+use super::Console;
 use super::response::ApiResult;
 use super::sessions::ConsoleUser;
-use crate::features::activity::{self, QueryResult};
-use crate::node::Node;
-use serde::Deserialize;
-use serde_json::json;
+use crate::search::{QueryResult, query};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tally_activity::{Choices, Entry, Filter, KeyRows, Language, Period, Report, Scope};
+use tally_channel::search::GetCheckpoint;
 use tally_domain::{Refusal, UnixMillis};
 
 /// The number of requests per page, and of payments shown per request.
@@ -43,64 +43,103 @@ pub struct ReportFileParams {
     meanings: BTreeMap<String, String>,
 }
 
+#[derive(Serialize)]
+pub struct Page {
+    entries: Vec<Entry>,
+    next: String,
+    behind: u64,
+    complete_since: u64,
+}
+
+#[derive(Serialize)]
+pub struct FilterChoices {
+    #[serde(flatten)]
+    choices: Choices,
+    behind: u64,
+}
+
+#[derive(Serialize)]
+pub struct CsvPart {
+    csv: String,
+    next: String,
+    behind: u64,
+}
+
+#[derive(Serialize)]
+pub struct ShownReport {
+    report: Option<Report>,
+    behind: u64,
+}
+
+#[derive(Serialize)]
+pub struct ReportFile {
+    html: Option<String>,
+    behind: u64,
+}
+
 pub async fn search(
-    node: &Arc<Node>,
-    user: ConsoleUser,
+    console: &Arc<Console>,
+    user: &ConsoleUser,
     SearchParams { filter, after, .. }: SearchParams,
-) -> ApiResult {
-    let search = activity::query(&node.activity, move |index, _| {
-        index.search(&Scope::ConsoleUser(user.access), &filter, &after, PAGE_SIZE, PAYMENTS_LISTED)
-    });
+) -> ApiResult<Page> {
+    let scope = Scope::ConsoleUser(user.access.clone());
+    let search =
+        query(&console.search, move |index, _| index.search(&scope, &filter, &after, PAGE_SIZE, PAYMENTS_LISTED));
     let QueryResult { found, unindexed_entries: behind, complete_since_ms } = search.await?;
     let next =
         found.last().filter(|_| u32::try_from(found.len()) == Ok(PAGE_SIZE)).map(Entry::page_token).unwrap_or_default();
-    Ok(json!({ "entries": found, "next": next, "behind": behind, "complete_since": complete_since_ms }))
+    Ok(Page { entries: found, next, behind, complete_since: complete_since_ms })
 }
 
 /// The values that the filters offer.
-pub async fn choices(node: &Arc<Node>, user: ConsoleUser) -> ApiResult {
-    let query = activity::query(&node.activity, move |index, _| index.choices(&Scope::ConsoleUser(user.access)));
-    let QueryResult { found: Choices { keys, chains, assets }, unindexed_entries: behind, .. } = query.await?;
-    Ok(json!({ "keys": keys, "chains": chains, "assets": assets, "behind": behind }))
+pub async fn choices(console: &Arc<Console>, user: &ConsoleUser) -> ApiResult<FilterChoices> {
+    let scope = Scope::ConsoleUser(user.access.clone());
+    let query = query(&console.search, move |index, _| index.choices(&scope));
+    let QueryResult { found, unindexed_entries: behind, .. } = query.await?;
+    Ok(FilterChoices { choices: found, behind })
 }
 
 pub async fn csv(
-    node: &Arc<Node>,
-    user: ConsoleUser,
+    console: &Arc<Console>,
+    user: &ConsoleUser,
     SearchParams { filter, after, language }: SearchParams,
-) -> ApiResult {
-    let part = activity::query(&node.activity, move |index, behind| {
-        (behind == 0).then(|| index.csv(&Scope::ConsoleUser(user.access), &filter, &after, language)).transpose()
+) -> ApiResult<CsvPart> {
+    let scope = Scope::ConsoleUser(user.access.clone());
+    let part = query(&console.search, move |index, behind| {
+        (behind == 0).then(|| index.csv(&scope, &filter, &after, language)).transpose()
     });
     let QueryResult { found, unindexed_entries: behind, .. } = part.await?;
     let (csv, next) = found.unwrap_or_default();
-    Ok(json!({ "csv": csv, "next": next, "behind": behind }))
+    Ok(CsvPart { csv, next, behind })
 }
 
-pub async fn report(node: &Arc<Node>, user: ConsoleUser, params: ReportParams) -> ApiResult {
-    let QueryResult { found, unindexed_entries: behind, .. } = build_report(node, user, params, KeyRows::IfFew).await?;
-    Ok(json!({ "report": found, "behind": behind }))
+pub async fn report(console: &Arc<Console>, user: &ConsoleUser, params: ReportParams) -> ApiResult<ShownReport> {
+    let QueryResult { found, unindexed_entries: behind, .. } =
+        build_report(console, user, params, KeyRows::IfFew).await?;
+    Ok(ShownReport { report: found, behind })
 }
 
 pub async fn report_file(
-    node: &Arc<Node>,
-    user: ConsoleUser,
+    console: &Arc<Console>,
+    user: &ConsoleUser,
     ReportFileParams { report, meanings }: ReportFileParams,
-) -> ApiResult {
-    let QueryResult { found, unindexed_entries: behind, .. } = build_report(node, user, report, KeyRows::All).await?;
+) -> ApiResult<ReportFile> {
+    let QueryResult { found, unindexed_entries: behind, .. } =
+        build_report(console, user, report, KeyRows::All).await?;
     let html = crate::blocking::run(|| found.map(|report| report.with_meanings(&meanings).html()));
-    Ok(json!({ "html": html, "behind": behind }))
+    Ok(ReportFile { html, behind })
 }
 
 async fn build_report(
-    node: &Arc<Node>,
-    user: ConsoleUser,
+    console: &Arc<Console>,
+    user: &ConsoleUser,
     ReportParams { since, until, language }: ReportParams,
     key_rows: KeyRows,
 ) -> Result<QueryResult<Option<Report>>, Refusal> {
     let period = Period { since: UnixMillis(since), until: UnixMillis(until) };
     let scope = Scope::ConsoleUser(user.access.clone());
-    let result = activity::report(&node.activity, scope, period, language, key_rows).await?;
+    let checkpoint = console.node.call(GetCheckpoint).await?;
+    let result = crate::search::report(&console.search, checkpoint, scope, period, language, key_rows).await?;
     let found = result.found.map(|report| report.with_limits(|id| user.sees_limit_use(id)));
     Ok(QueryResult { found, ..result })
 }

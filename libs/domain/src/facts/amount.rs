@@ -4,7 +4,7 @@ use crate::decimal;
 use ruint::aliases::U256;
 
 /// An unsigned 256-bit amount in the asset's smallest unit, big-endian.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Default, serde::Serialize, serde::Deserialize)]
 pub struct Amount(pub [u8; 32]);
 
 impl Amount {

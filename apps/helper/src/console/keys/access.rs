@@ -1,9 +1,10 @@
 //! Decides which keys, KEKs and token domains a console user may see.
 
-use crate::api::console::sessions::ConsoleUser;
-use crate::node::Node;
-use crate::pipeline::request::tenants::key_tenant;
-use tally_domain::{KeyName, Tenant};
+use crate::console::Console;
+use crate::console::sessions::ConsoleUser;
+use std::collections::{BTreeMap, BTreeSet};
+use tally_channel::console::ListKeyTenants;
+use tally_domain::{KeyName, Refusal, Tenant};
 use tally_policy::View;
 
 impl ConsoleUser {
@@ -33,8 +34,32 @@ impl ConsoleUser {
         operated.any(|client| client.tenant == *tenant)
     }
 
-    /// Like [`Self::sees_key`], for a name alone. A name that this node does not know is not visible.
-    pub fn sees_key_named(&self, node: &Node, name: &str) -> bool {
-        KeyName::parse(name).is_ok_and(|key| key_tenant(node, &key).is_some_and(|tenant| self.sees_key(&tenant, &key)))
+    /// Whether the user may see everything of the tenant to which the client with this ID belongs.
+    pub fn sees_client(&self, id: &str) -> bool {
+        let mut clients = self.bundle.roster().clients.iter();
+        clients.any(|client| client.id.as_str() == id && self.sees_whole_tenant(&client.tenant))
+    }
+}
+
+/// The names that a user may see, each with its tenant. A name that the node does not know is not visible.
+pub struct VisibleKeys(BTreeMap<String, Tenant>);
+
+impl VisibleKeys {
+    pub async fn read(console: &Console, user: &ConsoleUser) -> Result<Self, Refusal> {
+        let all = console.node.call(ListKeyTenants).await?;
+        let visible = all.into_iter().filter(|(name, tenant)| user.sees_key(tenant, name));
+        Ok(Self(visible.map(|(name, tenant)| (name.to_string(), tenant)).collect()))
+    }
+
+    pub fn contains(&self, name: &str) -> bool {
+        self.0.contains_key(name)
+    }
+
+    pub fn tenant(&self, name: &KeyName) -> Option<&Tenant> {
+        self.0.get(name.as_str())
+    }
+
+    pub fn names(&self) -> BTreeSet<String> {
+        self.0.keys().cloned().collect()
     }
 }

@@ -1,100 +1,194 @@
 //! Lists the freezes in force, and the unfreeze requests that are pending approval.
 
-use super::{ConsoleUser, authority, origin};
-use crate::blocking;
-use crate::node::Node;
-use crate::pipeline::approval;
-use prost::Message as _;
-use serde_json::{Value, json};
-use std::collections::BTreeMap;
-use std::sync::Arc;
-use tally_domain::dsse::Envelope;
+use super::authority::{self, Authority};
+use super::{Console, ConsoleUser, VisibleKeys};
+use crate::console::pending::Quorum;
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+use tally_channel::console::{GetPending, RequestName};
+use tally_channel::inventory::{FreezeOrigin, GetFreezeOrigin, Health, ListUnfreezes, NodeState};
+use tally_channel::{Proto, is_unavailable};
 use tally_domain::freeze::{LIFTS_MAX, UnfreezeSpec};
-use tally_domain::{Action, FreezeName, Intent, Refusal, Scope};
-use tally_ports::store::PendingApprovalRow;
+use tally_domain::{
+    ApproverName, ClientId, FreezeId, FreezeName, Intent, NodeName, Reason, Refusal, Scope, Tenant, UnixMillis,
+};
 use tally_proto::v1;
-use tally_signer::freeze::SignedFreeze;
 
 /// The maximum number of scopes that are shown in detail. Each costs policy evaluations and reads of the audit log. The
 /// others appear as these are unfrozen.
 const SCOPES_MAX: usize = 32;
 
+#[derive(Serialize)]
+pub struct Freeze {
+    /// Empty for the whole cluster.
+    key: String,
+    at: u64,
+    by: String,
+    id: String,
+}
+
+#[derive(Serialize)]
+pub struct FrozenScope {
+    key: String,
+    freezes: Vec<Explained>,
+    authority: Authority,
+}
+
+#[derive(Serialize)]
+struct Explained {
+    freeze: Freeze,
+    /// Only the node that imposed the freeze knows it.
+    origin: Option<Origin>,
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Origin {
+    OtherTenant { hidden: bool },
+    Shown { client: ClientId, person: Option<ApproverName>, note: String },
+}
+
+#[derive(Serialize)]
+pub struct Unfreeze {
+    order: Order,
+    state: String,
+    missing: Vec<Quorum>,
+    expires: u64,
+}
+
+/// Every field of the intent, so that the browser can encode it again from what it displays.
+#[derive(Serialize)]
+struct Order {
+    id: String,
+    tenant: Tenant,
+    client: ClientId,
+    key: String,
+    lifts: Vec<Lift>,
+    from: UnixMillis,
+    until: UnixMillis,
+    min_bundle: u64,
+    note: String,
+}
+
+#[derive(Serialize)]
+struct Lift {
+    by: NodeName,
+    id: String,
+}
+
+impl From<&v1::Freeze> for Freeze {
+    fn from(freeze: &v1::Freeze) -> Self {
+        let name = freeze.name.clone().unwrap_or_default();
+        Self { key: freeze.key.clone(), at: freeze.time_ms, by: name.node, id: hex::encode(name.id) }
+    }
+}
+
+fn name(freeze: &v1::Freeze) -> Option<FreezeName> {
+    let name = freeze.name.as_ref()?;
+    Some(FreezeName { by: NodeName::parse(&name.node).ok()?, id: FreezeId(name.id.as_slice().try_into().ok()?) })
+}
+
 /// The freezes of the whole cluster and of the keys that the user may see, oldest first.
-pub fn visible(node: &Node, user: &ConsoleUser) -> Vec<SignedFreeze> {
-    let ledger = node.freezes.ledger();
-    let is_visible = |scope: &Scope| scope.key().is_none_or(|key| user.sees_key_named(node, key.as_str()));
-    let mut all: Vec<_> = ledger.in_force().filter(|one| is_visible(&one.freeze.scope)).cloned().collect();
-    all.sort_by_key(|one| one.freeze.time);
+pub fn visible<'a>(keys: &VisibleKeys, health: &'a Health) -> Vec<&'a v1::Freeze> {
+    let mut all: Vec<_> = health.freezes.iter().map(|Proto(freeze)| freeze).collect();
+    all.retain(|freeze| freeze.key.is_empty() || keys.contains(&freeze.key));
+    all.sort_by_key(|freeze| freeze.time_ms);
     all
 }
 
-pub fn freeze_json(SignedFreeze { imposed_by, freeze, .. }: &SignedFreeze) -> Value {
-    json!({ "key": freeze.scope.to_text(), "at": freeze.time.0, "by": imposed_by, "id": hex::encode(freeze.id.0) })
-}
-
 /// Each frozen scope with the freezes that one request can lift, and who may lift them. The whole cluster comes first.
-pub fn by_scope(node: &Node, user: &ConsoleUser, has_store: bool) -> Vec<Value> {
-    let mut scopes: BTreeMap<String, Vec<SignedFreeze>> = BTreeMap::new();
-    for one in visible(node, user) {
-        scopes.entry(one.freeze.scope.to_text()).or_default().push(one);
+pub async fn by_scope(
+    console: &Console,
+    user: &ConsoleUser,
+    keys: &VisibleKeys,
+    health: &Health,
+) -> Result<Vec<FrozenScope>, Refusal> {
+    let mut scopes: BTreeMap<String, Vec<v1::Freeze>> = BTreeMap::new();
+    for one in visible(keys, health) {
+        scopes.entry(one.key.clone()).or_default().push(one.clone());
     }
-    let with_origin = |one: &SignedFreeze| {
-        let is_own = has_store && one.imposed_by == *node.name();
-        json!({ "freeze": freeze_json(one), "origin": is_own.then(|| origin::of(node, user, &one.freeze)).flatten() })
-    };
-    let to_json = |(key, mut freezes): (String, Vec<SignedFreeze>)| {
-        freezes.truncate(LIFTS_MAX);
-        let scope = freezes.first()?.freeze.scope.clone();
-        let spec = UnfreezeSpec { scope, lifts: freezes.iter().map(SignedFreeze::name).collect() };
-        let freezes: Vec<_> = freezes.iter().map(with_origin).collect();
-        Some(json!({ "key": key, "freezes": freezes, "authority": authority::to_unfreeze(node, user, &spec) }))
-    };
-    scopes.into_iter().take(SCOPES_MAX).filter_map(to_json).collect()
+    let mut all = Vec::new();
+    for (key, mut in_force) in scopes.into_iter().take(SCOPES_MAX) {
+        in_force.truncate(LIFTS_MAX);
+        let scope = Scope::from_text(&key).ok_or(Reason::Bug)?;
+        let spec = UnfreezeSpec { scope, lifts: in_force.iter().filter_map(name).collect() };
+        let mut freezes = Vec::new();
+        for one in in_force {
+            let freeze = Freeze::from(&one);
+            let is_known = health.state != NodeState::StoreDown && freeze.by == console.name.as_str();
+            let origin = if is_known { origin(console, user, one).await? } else { None };
+            freezes.push(Explained { freeze, origin });
+        }
+        all.push(FrozenScope { key, freezes, authority: authority::to_unfreeze(keys, user, &spec) });
+    }
+    Ok(all)
 }
 
-/// The open unfreeze requests that the user may see. Each has every field of its intent, so that the browser can encode
-/// it again from what it displays.
-pub async fn pending_unfreezes(node: &Arc<Node>, user: &ConsoleUser) -> Result<Vec<Value>, Refusal> {
-    if node.freezes.ledger().in_force().next().is_none() {
-        return Ok(Vec::new());
-    }
-    let open = blocking::run(|| -> Result<Vec<_>, Refusal> {
-        let rows = node.store.pending_approvals()?;
-        Ok(rows.into_iter().filter_map(|row| open_unfreeze(node, user, row)).take(SCOPES_MAX).collect())
-    })?;
+async fn origin(console: &Console, user: &ConsoleUser, freeze: v1::Freeze) -> Result<Option<Origin>, Refusal> {
+    let is_for_cluster = freeze.key.is_empty();
+    let origin = console.node.call(GetFreezeOrigin(Proto(freeze))).await?;
+    Ok(origin.map(|FreezeOrigin { tenant, client, person, note }| {
+        let hidden = is_for_cluster && !user.sees_whole_tenant(&tenant);
+        if hidden { Origin::OtherTenant { hidden } } else { Origin::Shown { client, person, note } }
+    }))
+}
+
+/// The open requests that the user may see, and that would lift a freeze in force.
+pub async fn pending_unfreezes(
+    console: &Console,
+    user: &ConsoleUser,
+    health: &Health,
+) -> Result<Vec<Unfreeze>, Refusal> {
+    let in_force: BTreeSet<_> = health.freezes.iter().filter_map(|Proto(freeze)| name(freeze)).collect();
+    let open = if in_force.is_empty() { Vec::new() } else { console.node.call(ListUnfreezes).await? };
     let mut all = Vec::new();
-    for (row, intent, spec) in open {
-        if let Ok(pending) = approval::view(node, &row).await {
-            all.push(pending_json(&intent, &spec, &pending));
+    for Proto(envelope) in open {
+        let intent = Intent::read_unverified(&envelope)?;
+        let spec = UnfreezeSpec::from_bytes(&intent.content)?;
+        if all.len() < SCOPES_MAX && user.sees_key(&intent.tenant, &intent.key) && !spec.lifts.is_disjoint(&in_force) {
+            let request = RequestName { tenant: intent.tenant.clone(), id: intent.request_id.0 };
+            let pending = unless_ended(console.node.call(GetPending(request)).await)?;
+            all.extend(pending.map(|Proto(pending)| unfreeze(intent, &spec, pending)));
         }
     }
     Ok(all)
 }
 
-fn open_unfreeze(
-    node: &Node,
-    user: &ConsoleUser,
-    row: PendingApprovalRow,
-) -> Option<(PendingApprovalRow, Intent, UnfreezeSpec)> {
-    let intent = Intent::read_unverified(&Envelope::decode(row.intent.as_slice()).ok()?).ok()?;
-    if intent.action != Action::Unfreeze || !user.sees_key(&intent.tenant, &intent.key) {
-        return None;
+/// A request may end during the call. A node that cannot answer has not said so.
+fn unless_ended<T>(answer: Result<T, Refusal>) -> Result<Option<T>, Refusal> {
+    let is_fault = |reason| matches!(reason, Reason::Storage | Reason::Tampered | Reason::Overloaded | Reason::Bug);
+    match answer {
+        Err(refusal) if is_fault(refusal.reason) || is_unavailable(&refusal) => Err(refusal),
+        answer => Ok(answer.ok()),
     }
-    let spec = UnfreezeSpec::from_bytes(&intent.content).ok()?;
-    let lifts_any = spec.lifts.iter().any(|name| !node.freezes.ledger().is_lifted(name));
-    (lifts_any && approval::find_pending(node, &row.tenant, row.request).is_ok()).then_some((row, intent, spec))
 }
 
-fn pending_json(intent: &Intent, spec: &UnfreezeSpec, pending: &v1::PendingRequest) -> Value {
-    let name = |name: &FreezeName| json!({ "by": name.by, "id": hex::encode(name.id.0) });
-    let order = json!({
-        "id": hex::encode(intent.request_id.0), "tenant": intent.tenant, "client": intent.client,
-        "key": spec.scope.to_text(), "lifts": spec.lifts.iter().map(name).collect::<Vec<_>>(),
-        "from": intent.not_before.0, "until": intent.expires_at.0, "min_bundle": intent.min_bundle_version,
-        "note": intent.note,
-    });
-    let quorum = |quorum: &v1::GroupQuorum| json!({ "group": quorum.group, "persons": quorum.persons });
+fn unfreeze(intent: Intent, spec: &UnfreezeSpec, pending: v1::PendingRequest) -> Unfreeze {
+    let order = Order {
+        id: intent.request_id.to_string(),
+        tenant: intent.tenant,
+        client: intent.client,
+        key: spec.scope.to_text(),
+        lifts: spec.lifts.iter().map(|name| Lift { by: name.by.clone(), id: hex::encode(name.id.0) }).collect(),
+        from: intent.not_before,
+        until: intent.expires_at,
+        min_bundle: intent.min_bundle_version,
+        note: intent.note,
+    };
     let shortest_paths = pending.needs.iter().filter_map(|need| need.paths.first());
-    let missing: Vec<_> = shortest_paths.flat_map(|path| &path.missing).map(quorum).collect();
-    json!({ "order": order, "state": pending.state, "missing": missing, "expires": pending.expires_at_ms })
+    let missing = shortest_paths.flat_map(|path| &path.missing).map(Quorum::from).collect();
+    Unfreeze { order, state: pending.state, missing, expires: pending.expires_at_ms }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fault_is_not_taken_for_the_end_of_an_unfreeze_request() {
+        for fault in [Reason::Storage.into(), Reason::Tampered.into(), tally_channel::unavailable("closed")] {
+            assert!(unless_ended::<()>(Err(fault)).is_err());
+        }
+        assert_eq!(unless_ended::<()>(Err(Reason::NotWaiting.into())).unwrap(), None);
+    }
 }

@@ -365,6 +365,7 @@ async fn node_status(node: &Arc<Node>, visibility: &Visibility) -> v1::GetStatus
         replicas: super::replica::replicas(node).filter(|_| visibility.sees_all()),
         health: Some(health::to_proto(node, visibility)),
         program_sha256: node.program.map(|digest| digest.0.to_vec()).unwrap_or_default(),
+        has_tpm_quote: matches!(node.quote, Some(tally_audit::event::BootQuote::Output(_))),
     }
 }
 
@@ -442,7 +443,8 @@ fn find_hsm_key(node: &Node, visibility: &Visibility, name: &str) -> Option<HsmK
     visibility.sees_tenant(Some(&key_entry.record.tenant)).then_some(key_entry)
 }
 
-fn peers(node: &Node) -> Vec<v1::Peer> {
+/// The other nodes, as this node last heard of them.
+pub fn peers(node: &Node) -> Vec<v1::Peer> {
     let bundle = node.bundle();
     let others = bundle.roster().nodes.iter().filter(|n| n.name != *node.name());
     others

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use tally_domain::intent::ENVELOPE_MAX_BYTES;
 use tally_domain::key::KeyState;
 use tally_domain::token::DomainState;
-use tally_domain::{Action, KeyName, Reason};
+use tally_domain::{Action, KeyName, Reason, Refusal};
 use tally_ports::store::tokens::{RotationKind, RotationState};
 use tally_proto::v1;
 use tally_proto::v1::token_service_server::{TokenService, TokenServiceServer};
@@ -83,31 +83,8 @@ impl TokenApi {
         serve(&self.0, request, span!("token", action), RunMode::UntilDeadline, work).await.map(Response::into_inner)
     }
 
-    /// A token domain as clients see it. Includes its keys if this is its home node.
     fn domain_to_proto(&self, key_entry: &HsmKeyEntry) -> Result<v1::TokenDomain, Status> {
-        let node = &self.0;
-        let mut out = v1::TokenDomain {
-            name: key_entry.record.name.to_string(),
-            home: key_entry.record.home.to_string(),
-            state: key_entry.state().as_str().into(),
-            ..v1::TokenDomain::default()
-        };
-        if key_entry.record.home == *node.name() {
-            let domain = domain_for_record(&key_entry.record).map_err(|r| status(&r))?;
-            node.vault.vaults().invalidate_record(&domain);
-            let loaded = node.vault.vaults().load(&domain).map_err(|r| status(&r))?;
-            add_domain_details(&mut out, &loaded);
-            let in_progress = rotations(&node.vault, &domain).map_err(|r| status(&r))?;
-            out.rotations = in_progress.iter().map(rotation_to_proto).collect();
-            let pending_destruction = node.vault.vaults().store.keys_to_destroy().map_err(|e| status(&e.into()))?;
-            out.doomed_keys = u32::try_from(pending_destruction.len()).unwrap_or(u32::MAX);
-        } else if key_entry.state() == KeyState::Active {
-            out.state = REMOTE_DOMAIN_STATE.into();
-        }
-        if is_frozen(node, &key_entry.record.name, &out.state) {
-            out.state = FROZEN.into();
-        }
-        Ok(out)
+        domain_to_proto(&self.0, key_entry).map_err(|r| status(&r))
     }
 
     fn find_visible(&self, name: &str, visibility: &Visibility) -> Result<HsmKeyEntry, Status> {
@@ -116,6 +93,32 @@ impl TokenApi {
             .filter(|key_entry| key_entry.is_domain() && visibility.sees_tenant(Some(&key_entry.record.tenant)));
         visible.ok_or_else(|| refused(Reason::DomainNotFound))
     }
+}
+
+/// A token domain as clients see it. Includes its keys if this is its home node.
+pub fn domain_to_proto(node: &Node, key_entry: &HsmKeyEntry) -> Result<v1::TokenDomain, Refusal> {
+    let mut out = v1::TokenDomain {
+        name: key_entry.record.name.to_string(),
+        home: key_entry.record.home.to_string(),
+        state: key_entry.state().as_str().into(),
+        ..v1::TokenDomain::default()
+    };
+    if key_entry.record.home == *node.name() {
+        let domain = domain_for_record(&key_entry.record)?;
+        node.vault.vaults().invalidate_record(&domain);
+        let loaded = node.vault.vaults().load(&domain)?;
+        add_domain_details(&mut out, &loaded);
+        let in_progress = rotations(&node.vault, &domain)?;
+        out.rotations = in_progress.iter().map(rotation_to_proto).collect();
+        let pending_destruction = node.vault.vaults().store.keys_to_destroy()?;
+        out.doomed_keys = u32::try_from(pending_destruction.len()).unwrap_or(u32::MAX);
+    } else if key_entry.state() == KeyState::Active {
+        out.state = REMOTE_DOMAIN_STATE.into();
+    }
+    if is_frozen(node, &key_entry.record.name, &out.state) {
+        out.state = FROZEN.into();
+    }
+    Ok(out)
 }
 
 fn add_domain_details(out: &mut v1::TokenDomain, loaded: &LoadedDomain) {
