@@ -29,7 +29,9 @@ use cedar_policy::{Context, Request, RestrictedExpression};
 use records::{bundle_record, hsm_spec_record, key_record, message_record, raw_record, scope_record, spec_record};
 use std::cell::OnceCell;
 use tally_domain::facts::{AddressProof, Amount, AssetRef, Facts, OpaqueFacts};
-use tally_domain::{ApproverName, ClientId, Edition, ExactNetwork, LimitId, Reason, UnixMillis};
+use tally_domain::{
+    ApproverName, ClientId, Coded, Edition, ExactNetwork, LimitId, Phrase, Reason, Text, UnixMillis, coded, phrase,
+};
 
 /// The maximum number of near misses in a denial. They go into the error's metadata, which gRPC limits to 8 KiB.
 pub const NEAR_MISSES_MAX: usize = 16;
@@ -71,17 +73,17 @@ pub struct Denial {
     /// the most conditions come first.
     pub near_misses: Vec<NearMiss>,
     /// Rules that could not be evaluated, or facts that rules cannot express.
-    pub errors: Vec<String>,
+    pub errors: Vec<Text>,
     /// Why the transaction could not be decoded, if it is opaque.
-    pub why_opaque: Option<String>,
+    pub why_opaque: Option<Text>,
     /// Why a message does not count as text, if a rule may have denied it for that. The caller fills this in, because
     /// it has the message.
-    pub why_not_text: Option<String>,
+    pub why_not_text: Option<Text>,
     /// The payment in a batch, or in a Bitcoin, Solana or Tron transaction, that the rules did not permit: its number
     /// (from 1) and its payee.
-    pub payment: Option<String>,
+    pub payment: Option<Text>,
     /// Advice on what the wallet or the bundle may lack, such as why an output was not recognised as change.
-    pub hints: Vec<String>,
+    pub hints: Vec<Text>,
     /// The velocity limit that would deny the request even if its whole budget were free.
     pub limit: Option<LimitId>,
     /// The missing attestation that caused the denial, with [`Reason::StatementMissing`].
@@ -117,13 +119,16 @@ pub fn decide_approved(
 ) -> Decision {
     let is_protective = matches!(request.action, PolicyAction::Freeze(_) | PolicyAction::VetoPolicy(_));
     if let Err(e) = bundle.check_time(now).or_else(|e| if is_protective { Ok(()) } else { Err(e) }) {
-        return Decision::Deny(Denial { errors: vec![e.to_string()], ..Denial::with_reason(Reason::BundleExpired) });
+        return Decision::Deny(Denial {
+            errors: vec![e.to_string().into()],
+            ..Denial::with_reason(Reason::BundleExpired)
+        });
     }
     decide_ignoring_validity(bundle, request, approvals, now)
 }
 
 /// As [`decide_approved`], for test cases. They set their own time, which need not be in the validity period.
-pub(crate) fn decide_ignoring_validity(
+pub fn decide_ignoring_validity(
     bundle: &Bundle,
     request: &DecisionRequest<'_>,
     approvals: &Approvals,
@@ -134,7 +139,7 @@ pub(crate) fn decide_ignoring_validity(
         (denied @ Decision::Deny(_), _) => denied,
         (_, Err((over, bucket))) => Decision::Deny(Denial {
             payment: bucket.and_then(|bucket| payments_in_bucket(bundle, request, bucket)),
-            errors: vec![over.to_string()],
+            errors: vec![over.to_string().into()],
             limit: Some(over.limit().clone()),
             ..Denial::with_reason(Reason::VelocityLimit)
         }),
@@ -253,16 +258,30 @@ impl Evaluator<'_> {
     fn opaque(&self, facts: &OpaqueFacts) -> Decision {
         let why = match self.bundle.contracts.decode_call(facts) {
             Some(Ok(call)) => return self.call(&call),
-            Some(Err(why)) => why,
+            Some(Err(why)) => why.into(),
             // The denial's hint names the `[[batch]]` entry that a valid batch lacks.
-            None if facts.batch.as_ref().is_some_and(|batch| batch.calls.is_ok()) => facts.description.clone(),
-            None if facts.call.is_some() => format!(
-                "{}, and contracts.toml does not name {} on {}: add the contract there with its ABI, which has this \
-                 function, and a rule for the call",
-                facts.description, facts.to, facts.chain
+            None if facts.batch.as_ref().is_some_and(|batch| batch.calls.is_ok()) => facts.description.as_str().into(),
+            None if facts.call.is_some() => coded!(
+                "denial.unlisted_contract",
+                "{call}, and contracts.toml does not name {to} on {chain}: add the contract there with its ABI, which \
+                 has this function, and a rule for the call",
+                call = facts.description,
+                to = facts.to,
+                chain = facts.chain
             ),
-            None => facts.description.clone(),
+            None => facts.description.as_str().into(),
         };
+        self.undecoded(facts, why)
+    }
+
+    /// Decides a movement or an allowance of an asset that the bundle does not list.
+    fn unknown_asset(&self, chain: &str, asset: &AssetRef, to: &str) -> Decision {
+        let why = why_unknown(chain, asset);
+        self.undecoded(&OpaqueFacts::new(chain, asset.contract().unwrap_or(to), why.to_string()), why)
+    }
+
+    /// Decides content under `sign_opaque`. A denial says `why` it is opaque.
+    fn undecoded(&self, facts: &OpaqueFacts, why: Text) -> Decision {
         let names = facts.instructions.iter().map(String::as_str);
         let names = names.chain(facts.instructions.is_empty().then_some(UNKNOWN_INSTRUCTION));
         let mut record = vec![
@@ -323,7 +342,7 @@ impl Evaluator<'_> {
         Decision::Deny(Denial {
             forbidden_by: forbids.iter().map(|rule| rule.id.clone()).collect(),
             near_misses: near.map(|(rule, c)| NearMiss { rule: rule.into(), condition: c.into() }).collect(),
-            errors: result.errors.clone(),
+            errors: result.errors.iter().cloned().map(Text::from).collect(),
             action: Some(action.into()),
             attestation,
             ..Denial::with_reason(reason)
@@ -355,6 +374,21 @@ impl Evaluator<'_> {
 }
 
 impl Denial {
+    /// The faults of the request's own content, and hints about it. Every caller may see them.
+    pub fn content_faults(&self) -> Vec<Text> {
+        let attestation = self.attestation.iter().map(Coded::text);
+        let builtin_errors = self.errors.iter().filter(|_| self.is_builtin_check());
+        let errors = self.why_opaque.iter().chain(&self.why_not_text).chain(builtin_errors).cloned();
+        let payment = self.payment.iter().map(|payment| coded!("denial.payment", "payment {payment}"));
+        let hints = self.hints.iter().map(|hint| coded!("denial.hint", "hint: {hint}"));
+        attestation.chain(errors).chain(payment).chain(hints).collect()
+    }
+
+    /// Whether no rule forbids the request, fails on it, or comes close to permitting it.
+    pub fn matches_no_rule(&self) -> bool {
+        self.reason == Reason::PolicyDenied && !self.overrides_permits() && self.near_misses.is_empty()
+    }
+
     /// Whether the denial comes from a built-in check that no rule can override. `errors` then describes that check.
     pub fn is_builtin_check(&self) -> bool {
         [Reason::TxUnsafe, Reason::FeeTooHigh, Reason::ChainMismatch, Reason::BlockhashExpired].contains(&self.reason)
@@ -390,33 +424,32 @@ fn only_selects_keys(condition: &str) -> bool {
 }
 
 /// A denial by a built-in check, which no rule can override.
-fn builtin_denial(reason: Reason, why: String) -> Box<Denial> {
+fn builtin_denial(reason: Reason, why: Text) -> Box<Denial> {
     Box::new(Denial { errors: vec![why], ..Denial::with_reason(reason) })
 }
 
 fn deny_with_error(error: String) -> Decision {
-    Decision::Deny(Denial { errors: vec![error], ..Denial::with_reason(Reason::PolicyDenied) })
+    Decision::Deny(Denial { errors: vec![error.into()], ..Denial::with_reason(Reason::PolicyDenied) })
 }
 
-/// Returns opaque facts for an asset that assets.toml omits or lists as another kind, so that its value is unknown.
-fn unknown_asset(chain: &str, asset: &AssetRef, to: &str) -> OpaqueFacts {
-    let name = ExactNetwork::of_chain(chain).map_or(chain, |network| network.name());
-    let (to, what) = match asset.contract() {
-        None => (to, format!("the native coin of `{name}`")),
-        Some(contract) if chain.is_empty() => (contract, format!("{} {contract}", asset_kind(asset))),
-        Some(contract) => (contract, format!("{} {contract} of `{name}`", asset_kind(asset))),
+fn why_unknown(chain: &str, asset: &AssetRef) -> Text {
+    let network = ExactNetwork::of_chain(chain).map_or(chain, |network| network.name());
+    let kind = asset_kind(asset);
+    let what = match asset.contract() {
+        None => coded!("asset.coin", "the native coin of `{network}`"),
+        Some(contract) if chain.is_empty() => coded!("asset.contract", "{kind} {contract}"),
+        Some(contract) => coded!("asset.contract_on", "{kind} {contract} of `{network}`"),
     };
-    let why = match chain {
-        "" => format!("{what} cannot be valued, because the EIP-712 domain names no chain"),
-        _ => format!("{what} is not in assets.toml"),
-    };
-    OpaqueFacts::new(chain, to, why)
+    match chain {
+        "" => coded!("asset.no_chain", "{what} cannot be valued, because the EIP-712 domain names no chain"),
+        _ => coded!("asset.unlisted", "{what} is not in assets.toml"),
+    }
 }
 
-fn asset_kind(asset: &AssetRef) -> &'static str {
+fn asset_kind(asset: &AssetRef) -> Phrase {
     match asset {
-        AssetRef::Native | AssetRef::Contract(_) => "token contract",
-        AssetRef::Item { .. } | AssetRef::Collection(_) => "NFT contract (`items = true`)",
+        AssetRef::Native | AssetRef::Contract(_) => phrase!("asset.token", "token contract"),
+        AssetRef::Item { .. } | AssetRef::Collection(_) => phrase!("asset.nft", "NFT contract (`items = true`)"),
     }
 }
 

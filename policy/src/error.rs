@@ -9,6 +9,7 @@ pub use problem::Problem;
 pub use verify::BundleVerifyError;
 
 use std::fmt;
+use tally_domain::{Coded, Text, coded};
 
 /// An error in a bundle. The author can fix every kind except [`Problem::Internal`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,9 +33,16 @@ pub struct SourceLocation {
 
 impl fmt::Display for BundleError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.location {
-            Some(SourceLocation { line, column }) => write!(f, "{}:{line}:{column}: {}", self.file, self.problem),
-            None => write!(f, "{}: {}", self.file, self.problem),
+        f.write_str(&self.text())
+    }
+}
+
+impl Coded for BundleError {
+    fn text(&self) -> Text {
+        let Self { file, location, problem } = self;
+        match location {
+            Some(SourceLocation { line, column }) => coded!("bundle.at", "{file}:{line}:{column}: {problem}"),
+            None => coded!("bundle.in_file", "{file}: {problem}"),
         }
     }
 }
@@ -43,18 +51,19 @@ impl std::error::Error for BundleError {}
 
 impl BundleError {
     /// An error about the file as a whole.
-    pub(crate) fn in_file(file: &str, problem: Problem) -> Self {
+    pub fn in_file(file: &str, problem: Problem) -> Self {
         Self { file: file.into(), location: None, problem }
     }
 
     /// An error at a byte offset in the file's text.
-    pub(crate) fn at(file: &str, text: &str, byte: usize, problem: Problem) -> Self {
+    pub fn at(file: &str, text: &str, byte: usize, problem: Problem) -> Self {
         Self { file: file.into(), location: Some(SourceLocation::from_offset(text, byte)), problem }
     }
 }
 
 impl SourceLocation {
-    pub(crate) fn from_offset(text: &str, byte: usize) -> Self {
+    /// The line and column of a byte offset.
+    pub fn from_offset(text: &str, byte: usize) -> Self {
         // An offset inside a multi-byte character refers to that character.
         let end = (0..=byte.min(text.len())).rev().find(|b| text.is_char_boundary(*b)).unwrap_or(0);
         let before = text.get(..end).unwrap_or_default();

@@ -2,7 +2,7 @@
 //! are also used to explain a denial by a rule that requires readable text.
 
 use tally_chains::not_readable;
-use tally_domain::{Edition, Intent, PayloadKind};
+use tally_domain::{Edition, Intent, PayloadKind, coded};
 use tally_policy::{Bundle, ClientText, Decision, Denial};
 
 /// The attribute in rules that says whether a message is text.
@@ -32,6 +32,8 @@ pub(crate) fn explain_denial(decision: Decision, bundle: &Bundle, intent: &Inten
     let requires_text = forbids.any(|rule| rule.text.contains(IS_TEXT))
         || denied.near_misses.iter().any(|miss| miss.condition.contains(IS_TEXT));
     let why = message(intent).filter(|_| requires_text).and_then(|message| not_readable(bundle.edition(), message));
-    let unreadable_reason = why.map(|why| format!("the message is not readable text: {why}; {}", why.advice()));
+    let unreadable_reason = why.map(|why| {
+        coded!("denial.not_text", "the message is not readable text: {why}; {advice}", advice = why.advice())
+    });
     Decision::Deny(Denial { why_not_text: unreadable_reason, ..denied })
 }

@@ -53,13 +53,13 @@ pub(crate) fn permitting_rule(decision: Decision) -> Result<String, Refusal> {
                 refusal = refusal.with_cause(Cause::Limit { id, available_in_s: None });
             }
             if let Some(payment) = &denial.payment {
-                refusal = refusal.with("payment", payment);
+                refusal = refusal.with("payment", payment.as_str());
             }
             if !denial.hints.is_empty() {
                 refusal = refusal.with("hint", denial.hints.join("; "));
             }
             if let Some(error) = denial.errors.first() {
-                refusal = refusal.with(if is_builtin_check { "detail" } else { "rule_error" }, error);
+                refusal = refusal.with(if is_builtin_check { "detail" } else { "rule_error" }, error.as_str());
             }
             Err(refusal)
         }

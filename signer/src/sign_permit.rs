@@ -162,7 +162,7 @@ impl Permit {
     /// Says which of several payments count against a bucket of a limit per payee.
     pub(crate) fn payments_in_bucket(&self, bundle: &Bundle, bucket: BucketId) -> Option<String> {
         let request = DecisionRequest::of(self.subject.intent(), PolicyAction::Sign(&self.subject.facts));
-        tally_policy::payments_in_bucket(bundle, &request, bucket)
+        tally_policy::payments_in_bucket(bundle, &request, bucket).map(String::from)
     }
 
     /// The claimant under which this request's limit reservations are recorded.

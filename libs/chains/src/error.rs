@@ -10,10 +10,10 @@ use crate::tron::BadTron;
 use crate::typed_data::{BadTypedData, DISPLAY_MAX_BYTES};
 use tally_domain::facts::BATCH_PAYMENTS_MAX;
 use tally_domain::intent::BadIntent;
-use tally_domain::{DerivationPath, ExactNetwork, HsmScheme, Reason, Scheme};
+use tally_domain::{Coded, DerivationPath, ExactNetwork, HsmScheme, Reason, Scheme, Text, coded};
 
 /// The reason that content cannot be signed, or that a signature cannot be inserted into it.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 #[non_exhaustive]
 pub enum ChainError {
     /// No bytes at all.
@@ -29,10 +29,10 @@ pub enum ChainError {
         first_byte: u8,
     },
     /// A transaction with blobs.
-    #[error("{}", UnsupportedType::Blob)]
+    #[error("{kind}", kind = UnsupportedType::Blob)]
     Blob,
     /// A transaction that delegates accounts.
-    #[error("{}", UnsupportedType::SetCode)]
+    #[error("{kind}", kind = UnsupportedType::SetCode)]
     SetCode,
     /// Another known type, which is not parsed.
     #[error("{0}")]
@@ -229,7 +229,7 @@ pub enum ChainError {
     #[error("only an HSM key with the purpose `jwt` signs JWTs")]
     JwtNeedsHsm,
     /// The intent names no network of the content's family.
-    #[error("the intent's chain `{given}` is not a {main} network; the main network is `{}`", main.chain())]
+    #[error("the intent's chain `{given}` is not a {main} network; the main network is `{id}`", id = main.chain())]
     Network {
         /// The intent's chain, cut to a sane length.
         given: String,
@@ -237,7 +237,7 @@ pub enum ChainError {
         main: ExactNetwork,
     },
     /// The key's scheme is not that of the chain.
-    #[error("{main} requires a key of scheme {}", scheme_names(*main))]
+    #[error("{main} requires a key of scheme {schemes}", schemes = scheme_names(*main))]
     WalletScheme {
         /// The main network of the content's family.
         main: ExactNetwork,
@@ -267,9 +267,10 @@ pub enum ChainError {
     Signature,
 }
 
-fn scheme_names(network: ExactNetwork) -> String {
-    let names: Vec<_> = network.family().spec().schemes.iter().map(|scheme| format!("`{}`", scheme.as_str())).collect();
-    names.join(" or ")
+fn scheme_names(network: ExactNetwork) -> Text {
+    let names =
+        network.family().spec().schemes.iter().map(|one| coded!("scheme.name", "`{name}`", name = one.as_str()));
+    names.reduce(|first, second| coded!("scheme.either", "{first} or {second}")).unwrap_or_default()
 }
 
 impl ChainError {

@@ -2,6 +2,7 @@
 
 pub mod backoff;
 pub mod chain;
+pub mod coded_text;
 pub mod decimal;
 pub mod digest;
 pub mod edition;

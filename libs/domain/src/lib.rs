@@ -5,6 +5,9 @@
 //!
 //! The crate does no I/O. It uses no clock, operating system randomness, sockets or files.
 
+// The macros of `coded_text` name this crate.
+extern crate self as tally_domain;
+
 mod base;
 mod cluster;
 mod crypto;
@@ -16,8 +19,8 @@ mod request;
 mod signing;
 
 pub use base::{
-    backoff, chain, decimal, digest, edition, freeze_name, ids, network, next_step, path, scheme, secret, share, text,
-    threshold, time,
+    backoff, chain, coded_text, decimal, digest, edition, freeze_name, ids, network, next_step, path, scheme, secret,
+    share, text, threshold, time,
 };
 pub use cluster::{activation, boot, freeze, health, quorum, restored, roster};
 pub use crypto::{dsse, ed25519, jwk, spki};
@@ -34,6 +37,7 @@ pub use approval::Approval;
 pub use base::exact_scheme::{ExactHsmScheme, ExactPurpose};
 pub use base::time::UnixMillis;
 pub use chain::{ChainFamily, ExactNetwork, WalletFormat};
+pub use coded_text::{Coded, Phrase, Text, coded, phrase};
 pub use crypto::exact_key::{ExactPublicKey, digest_info};
 pub use currency::Currency;
 pub use digest::Digest;

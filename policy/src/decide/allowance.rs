@@ -1,13 +1,11 @@
 //! Evaluates the policy for allowances, which let others move value, and for EIP-712 typed data.
 
 use super::exact::ExactFields;
-use super::{Decision, Denial, Evaluator, Fields, asset_decimal, deny_with_error, pending, text, unknown_asset};
+use super::{Decision, Denial, Evaluator, Fields, asset_decimal, deny_with_error, pending, text};
 use crate::amount::DECIMAL_MAX;
 use crate::transfers::Transfers;
 use cedar_policy::RestrictedExpression;
-use tally_domain::facts::{
-    Allowance, AllowanceCap, Amount, AssetRef, Authorization, OpaqueFacts, TransactionFacts, TypedDataFacts,
-};
+use tally_domain::facts::{Allowance, AllowanceCap, Amount, AssetRef, Authorization, TransactionFacts, TypedDataFacts};
 use tally_domain::{Edition, UnixMillis};
 
 /// The transaction or typed data that grants an allowance.
@@ -24,8 +22,7 @@ impl Evaluator<'_> {
         let contract = allowance.registry.as_str();
         let grant = |fee| Grant { chain: &tx.chain, method: &tx.method, contract, domain: "", fee };
         let Some(native) = self.native_asset(&tx.chain) else {
-            let unknown = unknown_asset(&tx.chain, &AssetRef::Native, &allowance.spender);
-            return self.unknown_asset_allowance(grant(decimal_max()), allowance, &unknown);
+            return self.unknown_asset_allowance(grant(decimal_max()), allowance, &AssetRef::Native);
         };
         match asset_decimal("fee", &tx.fee_max, native) {
             Ok(fee) => self.allowance(grant(fee), allowance),
@@ -74,8 +71,7 @@ impl Evaluator<'_> {
 
     fn allowance(&self, grant: Grant<'_>, allowance: &Allowance) -> Decision {
         let Some(resolved) = self.bundle.allowance_amount(grant.chain, allowance) else {
-            let unknown = unknown_asset(grant.chain, &allowance.asset, &allowance.spender);
-            return self.unknown_asset_allowance(grant, allowance, &unknown);
+            return self.unknown_asset_allowance(grant, allowance, &allowance.asset);
         };
         let (amount, unlimited) = match allowance.cap {
             AllowanceCap::Unlimited => (decimal_max(), true),
@@ -93,9 +89,11 @@ impl Evaluator<'_> {
     /// Decides about an allowance for an asset that `assets.toml` does not name. It is opaque, so it needs a
     /// `sign_opaque` permit, but a forbid for `sign_allowance` also applies. Its amount counts as unlimited, unless it
     /// is zero.
-    fn unknown_asset_allowance(&self, grant: Grant<'_>, allowance: &Allowance, unknown: &OpaqueFacts) -> Decision {
+    fn unknown_asset_allowance(&self, grant: Grant<'_>, allowance: &Allowance, unknown: &AssetRef) -> Decision {
+        let chain = grant.chain;
+        let opaque = || self.unknown_asset(chain, unknown, &allowance.spender);
         if self.bundle.edition() == Edition::One {
-            return self.opaque(unknown);
+            return opaque();
         }
         let amount = match allowance.cap {
             AllowanceCap::UpTo(zero) if zero == Amount::from(0) => RestrictedExpression::new_decimal("0.0"),
@@ -109,7 +107,7 @@ impl Evaluator<'_> {
         };
         match self.evaluate("sign_allowance", record) {
             Decision::Deny(denial) if is_binding(&denial) => Decision::Deny(denial),
-            _ => self.opaque(unknown),
+            _ => opaque(),
         }
     }
 

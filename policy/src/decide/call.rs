@@ -1,6 +1,6 @@
 //! Evaluates the policy for calls to EVM contracts whose ABI is in the bundle.
 
-use super::{Decision, Evaluator, Fields, asset_decimal, deny_with_error, pending, text, unknown_asset};
+use super::{Decision, Evaluator, Fields, asset_decimal, deny_with_error, pending, text};
 use crate::amount::DECIMAL_MAX;
 use crate::bundle::{Call, Value};
 use crate::decide::decimal;
@@ -12,7 +12,7 @@ impl Evaluator<'_> {
     /// the contract. Both must be permitted.
     pub(super) fn call(&self, call: &Call<'_>) -> Decision {
         let Some(native) = self.native_asset(call.chain) else {
-            return self.opaque(&unknown_asset(call.chain, &AssetRef::Native, call.to));
+            return self.unknown_asset(call.chain, &AssetRef::Native, call.to);
         };
         let mut args = Fields::new();
         for (name, value) in &call.args {

@@ -1,6 +1,6 @@
 //! Decides a delegation of Tron's energy or bandwidth.
 
-use super::{Decision, Evaluator, asset_decimal, deny_with_error, text, unknown_asset};
+use super::{Decision, Evaluator, asset_decimal, deny_with_error, text};
 use crate::bundle::actions::DELEGATE_RESOURCE;
 use crate::transfers::path_text;
 use cedar_policy::RestrictedExpression;
@@ -10,7 +10,7 @@ impl Evaluator<'_> {
     pub(super) fn delegation(&self, chain: &str, delegation: &Delegation) -> Decision {
         let Delegation { method, resource, amount, to, paths, lock_blocks } = delegation;
         let Some(native) = self.native_asset(chain) else {
-            return self.opaque(&unknown_asset(chain, &AssetRef::Native, to));
+            return self.unknown_asset(chain, &AssetRef::Native, to);
         };
         let amount = match asset_decimal("amount", &u128::from(*amount).into(), native) {
             Ok(amount) => amount,

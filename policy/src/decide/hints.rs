@@ -3,26 +3,29 @@
 use super::Denial;
 use crate::bundle::{BatchReading, Bundle, KeyPaths, PathRole};
 use crate::transfers::{Flow, Transfer, Transfers};
-use tally_domain::DerivationPath;
 use tally_domain::facts::{CANCEL_NONCE, CLOSE_ACCOUNT, Facts, Payee, SpendFacts, SpendTerms};
+use tally_domain::{DerivationPath, Phrase, Text, coded, phrase};
 
 /// The maximum number of hints in a denial. They go into the error's metadata, which gRPC limits to 8 KiB.
 const HINTS_MAX: usize = 3;
 
-const CLOSED_ACCOUNT: &str = "a closed token account may hold any amount of SOL, so it exceeds every limit on \
-                              consolidations of SOL: send its SOL to the account's owner instead";
+const CLOSED_ACCOUNT: Phrase = phrase!(
+    "hint.closed_account",
+    "a closed token account may hold any amount of SOL, so it exceeds every limit on consolidations of SOL: send its \
+     SOL to the account's owner instead"
+);
 
-pub(super) fn hints(bundle: &Bundle, key: &str, facts: &Facts, denial: &Denial) -> Vec<String> {
+pub(super) fn hints(bundle: &Bundle, key: &str, facts: &Facts, denial: &Denial) -> Vec<Text> {
     let batches = &bundle.contracts.batches;
     let (transfers, from_decoder) = match (facts, batches.read(facts)) {
         (_, Some(BatchReading::Decoded { calls, .. })) => (Transfers::of_calls(bundle, key, calls), &[][..]),
         // A denial by a limit does not say why the amount is unknown.
         (_, Some(BatchReading::Opaque(opaque))) => {
-            return denial.why_opaque.is_none().then_some(opaque.description).into_iter().collect();
+            return denial.why_opaque.is_none().then_some(opaque.description).into_iter().map(Text::from).collect();
         }
         (Facts::Transaction(tx), None) => (Transfers::of_calls(bundle, key, std::slice::from_ref(tx)), &[][..]),
         (Facts::Spend(spend), None) => (Transfers::of_spend(bundle, key, spend), spend.hints.as_slice()),
-        (_, None) => return batches.unlisted(facts).into_iter().collect(),
+        (_, None) => return batches.unlisted(facts).into_iter().map(Text::from).collect(),
     };
     let paths = bundle.wallets.get(key);
     // The built-in check of an unscanned address gives the same explanation itself.
@@ -32,16 +35,18 @@ pub(super) fn hints(bundle: &Bundle, key: &str, facts: &Facts, denial: &Denial) 
     let is_bitcoin = matches!(facts, Facts::Spend(SpendFacts { terms: SpendTerms::Bitcoin { .. }, .. }));
     let about_sweep = transfers.list.iter().filter(|_| !is_bitcoin).find_map(|one| unnamed_treasury(paths, one));
     let closes = || transfers.list.iter().any(|one| one.flow == Flow::Consolidation && one.method == CLOSE_ACCOUNT);
-    let about_closing = (denial.limit.is_some() && closes()).then(|| CLOSED_ACCOUNT.to_owned());
-    from_decoder.iter().cloned().chain(about_closing).chain(about_paths).chain(about_sweep).take(HINTS_MAX).collect()
+    let about_closing = (denial.limit.is_some() && closes()).then(|| CLOSED_ACCOUNT.clone());
+    let from_decoder = from_decoder.iter().cloned().map(Text::from);
+    from_decoder.chain(about_closing).chain(about_paths).chain(about_sweep).take(HINTS_MAX).collect()
 }
 
 /// Says why a payment to one of the key's own addresses is an ordinary payment.
-fn explain(paths: &KeyPaths, one: &Transfer<'_>) -> Option<String> {
+fn explain(paths: &KeyPaths, one: &Transfer<'_>) -> Option<Text> {
     let to = one.to_path?;
     match (paths.role(to), DerivationPath::parse(&one.from_path)) {
         (PathRole::Treasury, Ok(from)) if paths.is_beyond_deposits(&from) => Some(paths.why_undeclared(&from)),
-        (PathRole::Treasury, _) => Some(format!(
+        (PathRole::Treasury, _) => Some(coded!(
+            "hint.not_a_sweep",
             "the payment to this key's treasury address {to} is an ordinary payment, because it does not come from a \
              deposit path in wallets.toml"
         )),
@@ -51,23 +56,24 @@ fn explain(paths: &KeyPaths, one: &Transfer<'_>) -> Option<String> {
 }
 
 /// A payment from a deposit address to an unknown one is usually a sweep whose request lacks the receiving path.
-fn unnamed_treasury(paths: &KeyPaths, one: &Transfer<'_>) -> Option<String> {
+fn unnamed_treasury(paths: &KeyPaths, one: &Transfer<'_>) -> Option<Text> {
     let from = DerivationPath::parse(&one.from_path).ok().filter(|from| paths.role(from) == PathRole::Deposit)?;
     (one.to_path.is_none() && paths.has_treasury()).then(|| {
-        format!(
+        coded!(
+            "hint.unnamed_treasury",
             "if this is a sweep of the deposit address {from}, name the treasury's path as a receiving path (--to-path)"
         )
     })
 }
 
 /// Prefixes the cause of an opaque transaction with the names of its instructions, which a rule for it would list.
-pub(super) fn with_names(why: String, instructions: &[String]) -> String {
+pub(super) fn with_names(why: Text, instructions: &[String]) -> Text {
     /// The text goes into the error's metadata, which gRPC limits to 8 KiB.
     const NAMES_MAX: usize = 12;
     if instructions.iter().all(|name| why.contains(name)) {
         return why;
     }
-    let names: Vec<_> = instructions.iter().take(NAMES_MAX).map(String::as_str).collect();
-    let more = if instructions.len() > NAMES_MAX { ", and more" } else { "" };
-    format!("the transaction has {}{more}: {why}", names.join(", "))
+    let names = Text::list(instructions.iter().take(NAMES_MAX).map(String::as_str));
+    let more = if instructions.len() > NAMES_MAX { coded!("denial.more", ", and more") } else { Text::default() };
+    coded!("denial.instructions", "the transaction has {names}{more}: {why}")
 }

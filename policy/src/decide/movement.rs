@@ -4,15 +4,13 @@
 mod class;
 
 use super::exact::ExactFields;
-use super::{
-    Decision, Denial, Evaluator, asset_decimal, builtin_denial, deny_with_error, pending, text, unknown_asset,
-};
+use super::{Decision, Denial, Evaluator, asset_decimal, builtin_denial, deny_with_error, pending, text};
 use crate::bundle::rules::{Rule, reads_field};
 use crate::transfers::{Transfer, Transfers, path_text};
 use cedar_policy::RestrictedExpression;
 use std::collections::BTreeSet;
 use tally_domain::facts::{AssetRef, OpaqueFacts, Payee, TransactionFacts};
-use tally_domain::{Edition, Reason};
+use tally_domain::{Edition, Reason, coded, phrase};
 
 impl Evaluator<'_> {
     pub(super) fn transaction(&self, tx: &TransactionFacts) -> Decision {
@@ -58,7 +56,7 @@ impl Evaluator<'_> {
         let Some(native) = self.native_asset(transfers.chain) else {
             let is_evm = tally_domain::ExactNetwork::of_chain(transfers.chain).is_none();
             let asset = if is_evm { one.asset } else { &AssetRef::Native };
-            return self.opaque(&unknown_asset(transfers.chain, asset, one.to));
+            return self.unknown_asset(transfers.chain, asset, one.to);
         };
         self.movement_with_fee(action, transfers.chain, asset_decimal("fee", &transfers.fee, native), one, exact)
     }
@@ -73,15 +71,16 @@ impl Evaluator<'_> {
         exact: &ExactFields<'_>,
     ) -> Decision {
         let Some(resolved) = self.bundle.assets.resolve(chain, one.asset, one.amount) else {
-            return self.opaque(&unknown_asset(chain, one.asset, one.to));
+            return self.unknown_asset(chain, one.asset, one.to);
         };
         if one.moves_unknown_amount() {
-            let why = format!(
-                "closing a token account sends all of its SOL to {}, and the amount is unknown: send it to the \
+            let why = coded!(
+                "denial.closed_account",
+                "closing a token account sends all of its SOL to {to}, and the amount is unknown: send it to the \
                  account's owner, or from a deposit path to a treasury path",
-                one.to
+                to = one.to
             );
-            return self.opaque(&OpaqueFacts::new(chain, "", why));
+            return self.undecoded(&OpaqueFacts::new(chain, "", why.to_string()), why);
         }
         let (amount, fee) = match (asset_decimal("amount", &resolved.amount, resolved.asset), fee) {
             (Ok(amount), Ok(fee)) => (amount, fee),
@@ -126,11 +125,12 @@ impl Evaluator<'_> {
             return self.choose_permit(&aware);
         }
         let rule = if approvals_suffice {
-            "has @approvals or reads `context.tx.to_program`"
+            phrase!("denial.approves_program", "has @approvals or reads `context.tx.to_program`")
         } else {
-            "reads `context.tx.to_program`"
+            phrase!("denial.reads_program", "reads `context.tx.to_program`")
         };
-        let why = format!(
+        let why = coded!(
+            "denial.program_payee",
             "the payee {to} has no private key: if it is a token account, the funds would be lost; if it is a \
              program's address, permit the payment with a rule that {rule}, or name the address under \
              `program_owners` in networks.toml"
@@ -142,9 +142,10 @@ impl Evaluator<'_> {
 /// Adds a payment's number and payee to its denial.
 pub(super) fn name_payment(number: usize, one: &Transfer<'_>, decision: Decision) -> Decision {
     match decision {
-        Decision::Deny(denied) => {
-            Decision::Deny(Denial { payment: Some(format!("{number}, to {}", one.to)), ..denied })
-        }
+        Decision::Deny(denied) => Decision::Deny(Denial {
+            payment: Some(coded!("denial.numbered_payee", "{number}, to {payee}", payee = one.to)),
+            ..denied
+        }),
         decision => decision,
     }
 }

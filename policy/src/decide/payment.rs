@@ -12,7 +12,7 @@ use record::{Terms, TransferRecord};
 use std::collections::BTreeMap;
 use std::iter::once;
 use tally_domain::facts::{CreditTransfer, PaymentBlock, PaymentFacts};
-use tally_domain::{Account, Currency, Edition};
+use tally_domain::{Account, Currency, Edition, Text};
 
 /// The maximum number of combinations of account aliases and service levels that are evaluated for one transfer. A
 /// bundle with more aliases for an account must be fixed first.
@@ -80,7 +80,9 @@ impl Evaluator<'_> {
         let decision = pending::combine(records.into_iter().map(decide));
         match decision.unwrap_or_else(|| deny_with_error("the transfer has no accounts".into())) {
             Decision::Deny(mut denied) => {
-                denied.errors.extend([&debtors, &creditors].into_iter().filter_map(|names| alias_advice(names)));
+                denied
+                    .errors
+                    .extend([&debtors, &creditors].into_iter().filter_map(|names| alias_advice(names).map(Text::from)));
                 Decision::Deny(denied)
             }
             decision => decision,

@@ -7,7 +7,7 @@ use crate::bundle::{KeyNetwork, ListEntry, network_in};
 use crate::transfers::{Flow, Transfer, Transfers};
 use tally_domain::facts::{Amount, Expiry, Facts, OpaqueFacts, Payee, Payout, SpendFacts, SpendTerms};
 use tally_domain::time::CLOCK_TOLERANCE_MS;
-use tally_domain::{Edition, ExactNetwork, Reason};
+use tally_domain::{Edition, ExactNetwork, Phrase, Reason, Text, coded, phrase};
 
 /// A Bitcoin fee above this many satoshis is excessive if it also exceeds the amount sent divided by
 /// [`FEE_CAP_DIVISOR`]. This is the cost of a two-input transaction at 500 satoshis per virtual byte.
@@ -30,6 +30,10 @@ const APPROVAL_TIME_MIN_MS: u64 = 2 * 60 * 1_000;
 /// Tron refuses a transaction that expires more than a day ahead. A signed one would become valid later.
 const EXPIRY_AHEAD_MAX_MS: u64 = 24 * 60 * 60 * 1_000;
 
+const FEE: Phrase = phrase!("fee.total", "fee");
+const LAMPORTS: Phrase = phrase!("fee.lamports", "lamports");
+const SUN: Phrase = phrase!("fee.sun", "sun");
+
 impl Evaluator<'_> {
     /// Denies content for a network other than the one that `networks.toml` binds the key to. A key without an entry
     /// may use every EVM chain, but only the main networks of Bitcoin, Solana and Tron.
@@ -46,9 +50,18 @@ impl Evaluator<'_> {
             (None, None) => return Ok(()),
         };
         let name = |chain| ExactNetwork::of_chain(chain).map_or(chain, |network| network.name());
-        let requested_name = if requested.is_empty() { "no specific network" } else { name(requested) };
-        let why =
-            || format!("key {key} belongs to {} (networks.toml), and this is for {requested_name}", name(key_chain));
+        let requested_name = if requested.is_empty() {
+            coded!("denial.no_network", "no specific network")
+        } else {
+            name(requested).into()
+        };
+        let why = || {
+            coded!(
+                "denial.other_network",
+                "key {key} belongs to {network} (networks.toml), and this is for {requested_name}",
+                network = name(key_chain)
+            )
+        };
         if key_chain == requested { Ok(()) } else { Err(builtin_denial(Reason::ChainMismatch, why())) }
     }
 
@@ -77,14 +90,14 @@ impl Evaluator<'_> {
     /// Tron's energy, so from edition 3 the fee cap applies.
     pub(super) fn opaque_transaction(&self, opaque: &OpaqueFacts) -> Decision {
         let default = match ExactNetwork::of_chain(&opaque.chain).map(ExactNetwork::main) {
-            Some(ExactNetwork::Solana) => Some((FEE_CAP_LAMPORTS, "lamports")),
-            Some(ExactNetwork::Tron) => Some((FEE_CAP_SUN, "sun")),
+            Some(ExactNetwork::Solana) => Some((FEE_CAP_LAMPORTS, LAMPORTS)),
+            Some(ExactNetwork::Tron) => Some((FEE_CAP_SUN, SUN)),
             _ => None,
         };
         let checked = default.filter(|_| self.bundle.edition() >= Edition::Three).map_or(Ok(()), |(default, unit)| {
             let cap = self.bundle.networks.get(self.key).and_then(|settings| settings.max_fee);
             let fee = opaque.fee_max.to_u128().and_then(|fee| u64::try_from(fee).ok()).unwrap_or(u64::MAX);
-            check_cap("fee", fee, cap.unwrap_or(default), unit, "max_fee")
+            check_cap(FEE, fee, cap.unwrap_or(default), unit, "max_fee")
         });
         self.before_expiry(opaque.expiry, || match (self.opaque(opaque), checked) {
             // A denial by the rules says that the transaction is opaque, which a lower fee would not change.
@@ -95,28 +108,36 @@ impl Evaluator<'_> {
 
     /// Decides a transaction unless it has expired, or would expire while it waits for approvers.
     pub(super) fn before_expiry(&self, expiry: Expiry, decide: impl FnOnce() -> Decision) -> Decision {
-        let deny = |reason, why: String| Decision::Deny(*builtin_denial(reason, why));
+        let deny = |reason, why: Text| Decision::Deny(*builtin_denial(reason, why));
         let too_soon = match expiry {
             Expiry::Never => None,
-            Expiry::Blockhash => Some("its blockhash would expire first: build it with a durable nonce".to_owned()),
+            Expiry::Blockhash => {
+                Some(coded!("denial.blockhash", "its blockhash would expire first: build it with a durable nonce"))
+            }
             Expiry::At(time) if time <= self.now => {
-                return deny(Reason::BlockhashExpired, format!("the transaction expired at {time}"));
+                return deny(Reason::BlockhashExpired, coded!("denial.expired", "the transaction expired at {time}"));
             }
             Expiry::At(time) if time > self.now.plus(EXPIRY_AHEAD_MAX_MS + CLOCK_TOLERANCE_MS) => {
                 return deny(
                     Reason::TxUnsafe,
-                    format!(
+                    coded!(
+                        "denial.expires_late",
                         "the transaction expires at {time}, more than 24 hours from now: set an earlier `expiration`"
                     ),
                 );
             }
-            Expiry::At(time) => (time < self.now.plus(APPROVAL_TIME_MIN_MS))
-                .then(|| format!("it expires at {time}: build it with a later `expiration`, up to 24 hours ahead")),
+            Expiry::At(time) => (time < self.now.plus(APPROVAL_TIME_MIN_MS)).then(|| {
+                coded!(
+                    "denial.expires_soon",
+                    "it expires at {time}: build it with a later `expiration`, up to 24 hours ahead"
+                )
+            }),
         };
         match (decide(), too_soon) {
-            (Decision::NeedsApproval(_), Some(why)) => {
-                deny(Reason::BlockhashExpired, format!("the transaction needs approval, and {why}"))
-            }
+            (Decision::NeedsApproval(_), Some(why)) => deny(
+                Reason::BlockhashExpired,
+                coded!("denial.no_time_to_approve", "the transaction needs approval, and {why}"),
+            ),
             (decision, _) => decision,
         }
     }
@@ -141,25 +162,33 @@ impl Evaluator<'_> {
         };
         let why = match (one.payee, asset.zip(payout.decimals), one.to_path) {
             (_, Some((asset, stated)), _) if asset.decimals != stated => {
-                format!(
-                    "the transfer says that {} has {stated} decimals, and assets.toml says {}",
-                    asset.symbol, asset.decimals
+                coded!(
+                    "denial.decimals",
+                    "the transfer says that {asset} has {stated} decimals, and assets.toml says {listed}",
+                    asset = asset.symbol,
+                    listed = asset.decimals
                 )
             }
             // The owner is unknown, so the payment would bypass wallet block lists and per-payee limits.
-            (Payee::TokenAccount, ..) if !is_listed() => format!(
+            (Payee::TokenAccount, ..) if !is_listed() => coded!(
+                "denial.unknown_owner",
                 "the owner of token account {to} is unknown: name it as a payee of the request (--payee), let \
-                 the transaction create it if it is missing, or put it {}",
-                if any_list_vouches { "into a list" } else { "into a list that a permit requires" }
+                 the transaction create it if it is missing, or put it {list}",
+                list = if any_list_vouches {
+                    coded!("denial.any_list", "into a list")
+                } else {
+                    coded!("denial.allow_list", "into a list that a permit requires")
+                }
             ),
             // From edition 3, a rule can permit such a payee.
-            _ if self.bundle.edition() < Edition::Three && self.is_unlisted_program(one) => format!(
+            _ if self.bundle.edition() < Edition::Three && self.is_unlisted_program(one) => coded!(
+                "denial.unlisted_program",
                 "the payee {to} has no private key: if it is a token account, the tokens would be lost; if it is a \
                  program's address, name it under `program_owners` in networks.toml"
             ),
             (Payee::Unscanned, _, Some(path)) if one.flow == Flow::Payout => {
                 let why = self.bundle.wallets.get(self.key).why_undeclared(path);
-                format!("wallets would not find the coins that go to {to}, because {why}")
+                coded!("denial.lost_coins", "wallets would not find the coins that go to {to}, because {why}")
             }
             _ => return Ok(()),
         };
@@ -167,10 +196,15 @@ impl Evaluator<'_> {
     }
 }
 
-fn check_cap(what: &str, actual: u64, cap: u64, unit: &str, setting: &str) -> Result<(), Box<Denial>> {
-    let why =
-        format!("the {what} is {actual} {unit}, which exceeds the maximum of {cap} (`{setting}` in networks.toml)");
-    if actual > cap { Err(builtin_denial(Reason::FeeTooHigh, why)) } else { Ok(()) }
+fn check_cap(what: Phrase, actual: u64, cap: u64, unit: Phrase, setting: &str) -> Result<(), Box<Denial>> {
+    if actual <= cap {
+        return Ok(());
+    }
+    let why = coded!(
+        "fee.too_high",
+        "the {what} is {actual} {unit}, which exceeds the maximum of {cap} (`{setting}` in networks.toml)"
+    );
+    Err(builtin_denial(Reason::FeeTooHigh, why))
 }
 
 fn check_fee(spend: &SpendFacts, transfers: &Transfers<'_>, settings: &KeyNetwork) -> Result<(), Box<Denial>> {
@@ -180,20 +214,32 @@ fn check_fee(spend: &SpendFacts, transfers: &Transfers<'_>, settings: &KeyNetwor
             let sent: Amount = transfers.coins(|flow| (flow != Flow::Change) == pays);
             let tenth = sent.to_u128().and_then(|sent| u64::try_from(sent / FEE_CAP_DIVISOR).ok());
             let default_cap = tenth.unwrap_or(u64::MAX).max(MIN_FEE_CAP_SATOSHIS);
-            check_cap("fee", spend.fee, settings.max_fee.unwrap_or(default_cap), "satoshis", "max_fee")?;
+            check_cap(
+                FEE,
+                spend.fee,
+                settings.max_fee.unwrap_or(default_cap),
+                phrase!("fee.satoshis", "satoshis"),
+                "max_fee",
+            )?;
             let cap = settings.max_fee_rate.unwrap_or(FEE_RATE_MAX);
-            check_cap("fee rate", spend.fee_rate, cap, "satoshis per virtual byte", "max_fee_rate")
+            check_cap(
+                phrase!("fee.rate", "fee rate"),
+                spend.fee_rate,
+                cap,
+                phrase!("fee.satoshis_per_byte", "satoshis per virtual byte"),
+                "max_fee_rate",
+            )
         }
         SpendTerms::Solana { rent, .. } => check_cap(
-            "fee",
+            FEE,
             spend.fee.saturating_sub(rent),
             settings.max_fee.unwrap_or(FEE_CAP_LAMPORTS),
-            "lamports",
+            LAMPORTS,
             "max_fee",
         ),
         SpendTerms::Tron { .. } => {
             let cap = settings.max_fee.unwrap_or(FEE_CAP_SUN);
-            check_cap("fee, with its `fee_limit`,", spend.fee, cap, "sun", "max_fee")
+            check_cap(phrase!("fee.with_limit", "fee, with its `fee_limit`,"), spend.fee, cap, SUN, "max_fee")
         }
     }
 }
@@ -202,11 +248,14 @@ fn check_fee(spend: &SpendFacts, transfers: &Transfers<'_>, settings: &KeyNetwor
 /// whether and when the transaction is sent. Only the nonce authority can cancel it.
 fn check_sponsors(spend: &SpendFacts, settings: &KeyNetwork) -> Result<(), Box<Denial>> {
     let SpendTerms::Solana { fee_payer, nonce, .. } = &spend.terms else { return Ok(()) };
-    let roles =
-        [("fee payer", fee_payer.as_ref()), ("nonce's authority", nonce.as_ref().and_then(|n| n.authority.as_ref()))];
+    let roles = [
+        (coded!("denial.fee_payer", "fee payer"), fee_payer.as_ref()),
+        (coded!("denial.nonce_authority", "nonce's authority"), nonce.as_ref().and_then(|n| n.authority.as_ref())),
+    ];
     for (role, account) in roles {
         if let Some(account) = account.filter(|account| !settings.sponsors.contains(*account)) {
-            let why = format!(
+            let why = coded!(
+                "denial.unknown_sponsor",
                 "the {role} {account} is not at any signing path: give its path (--signer), or if it belongs to a \
                  third party, list it under `sponsors` in networks.toml"
             );

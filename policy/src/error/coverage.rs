@@ -1,9 +1,9 @@
 //! The ways in which limits or `wallets.toml` may fail to cover a permit.
 
-use tally_domain::LimitId;
+use tally_domain::{Coded, LimitId, Phrase, Text};
 
 /// What a permit allows that its author probably does not expect. Each message continues "permit `ID` ".
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 #[non_exhaustive]
 pub enum CoverageGap {
     /// The permit allows content that can pay without being counted.
@@ -15,7 +15,7 @@ pub enum CoverageGap {
         /// The limit that does not count the payments.
         limit: LimitId,
         /// How to have them counted.
-        remedy: &'static str,
+        remedy: Phrase,
     },
     /// The permit allows allowances, which a limit on transfers does not count.
     #[error(
@@ -33,7 +33,7 @@ pub enum CoverageGap {
     )]
     Funding {
         /// The asset's symbol, or `any asset`.
-        asset: String,
+        asset: Text,
     },
     /// No limit counts the fees of consolidations.
     #[error(

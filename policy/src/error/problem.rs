@@ -1,10 +1,10 @@
 //! Problems in a bundle's files, with messages that the author can act on.
 
-use tally_domain::Edition;
 use tally_domain::account::BadIban;
+use tally_domain::{Coded, Edition, Phrase, phrase};
 
 /// A problem in a bundle. The message says how to fix it.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 #[non_exhaustive]
 pub enum Problem {
     /// A required file is missing.
@@ -43,7 +43,7 @@ pub enum Problem {
         message: String,
     },
     /// Cedar cannot read the rule, or it does not fit the schema.
-    #[error("{message}{}", help.as_deref().map(|h| format!("; {h}")).unwrap_or_default())]
+    #[error("{message}{advice}", advice = help.as_deref().map(|h| format!("; {h}")).unwrap_or_default())]
     Cedar {
         /// Cedar's message.
         message: String,
@@ -83,6 +83,15 @@ pub enum Problem {
         name: String,
         /// A hint that says where valid names are defined.
         known: &'static str,
+    },
+    /// A console URL belongs to a node that is not in the roster.
+    #[error(
+        "there is no node `{name}`; nodes are defined in roster.toml, so passkey signatures from this console URL are \
+         not accepted"
+    )]
+    UnknownConsoleNode {
+        /// The node's name.
+        name: String,
     },
     /// The bundle's edition is newer than this software supports.
     #[error("the policy uses bundle edition {edition}, but this program supports up to {known}; upgrade this program")]
@@ -131,7 +140,12 @@ pub enum Problem {
         want: &'static str,
     },
     /// A character that is invisible or looks like another.
-    #[error("there is {} (U+{:04X}) here; {}", odd(*.character).0, u32::from(*.character), odd(*.character).1)]
+    #[error(
+        "there is {what} (U+{number:04X}) here; {remedy}",
+        what = odd(*character).0,
+        number = u32::from(*character),
+        remedy = odd(*character).1
+    )]
     ConfusableCharacter {
         /// The character.
         character: char,
@@ -155,7 +169,7 @@ pub enum Problem {
     #[error("`{given}` never matches: this {what} is written `{written}`")]
     NonCanonical {
         /// The kind of value.
-        what: &'static str,
+        what: Phrase,
         /// The value as written.
         given: String,
         /// The form that requests use.
@@ -173,7 +187,10 @@ pub enum Problem {
         written: String,
     },
     /// A comparison that does not depend on the request.
-    #[error("`{condition}` {holds} holds: `{}` is {range}", condition.split(' ').next().unwrap_or_default())]
+    #[error(
+        "`{condition}` {holds} holds: `{field}` is {range}",
+        field = condition.split(' ').next().unwrap_or_default()
+    )]
     Range {
         /// The comparison, with the field first.
         condition: String,
@@ -196,7 +213,7 @@ pub enum Problem {
         /// The value as written.
         given: String,
         /// Why it is unlikely.
-        why: &'static str,
+        why: Phrase,
     },
     /// A bank is matched by one identifier, although a payment file may use another.
     #[error(
@@ -264,7 +281,7 @@ pub enum Problem {
     #[error("this limit never applies: {why}")]
     NeverApplies {
         /// The reason.
-        why: &'static str,
+        why: Phrase,
     },
     /// More than one name for one payee.
     #[error(
@@ -517,10 +534,14 @@ pub enum Problem {
 }
 
 /// Returns a description of the character, and the remedy.
-fn odd(character: char) -> (&'static str, &'static str) {
+fn odd(character: char) -> (Phrase, Phrase) {
     match character {
-        '\u{2018}'..='\u{201f}' => ("a typographic quote", "write a plain one"),
-        c if c.is_whitespace() => ("a non-ASCII space", "write a plain one"),
-        _ => ("an invisible character", "delete it"),
+        '\u{2018}'..='\u{201f}' => {
+            (phrase!("character.quote", "a typographic quote"), phrase!("character.replace", "write a plain one"))
+        }
+        c if c.is_whitespace() => {
+            (phrase!("character.space", "a non-ASCII space"), phrase!("character.replace", "write a plain one"))
+        }
+        _ => (phrase!("character.invisible", "an invisible character"), phrase!("character.delete", "delete it")),
     }
 }

@@ -2,7 +2,7 @@
 
 use super::BundleError;
 use tally_domain::time::format_duration;
-use tally_domain::{ClusterId, Digest, Edition, UnixMillis};
+use tally_domain::{ClusterId, Coded, Digest, Edition, Text, UnixMillis};
 
 /// Why a signed bundle fails verification.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -170,4 +170,13 @@ pub enum BundleVerifyError {
     /// The files are not a valid bundle.
     #[error(transparent)]
     Content(BundleError),
+}
+
+impl Coded for BundleVerifyError {
+    fn text(&self) -> Text {
+        match self {
+            Self::Content(error) => error.text(),
+            other => other.to_string().into(),
+        }
+    }
 }

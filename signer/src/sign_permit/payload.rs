@@ -5,7 +5,9 @@ use crate::intent::check_purpose;
 use tally_chains::{ChainError, Decoded, Wallet, decode_as, decode_hsm_as};
 use tally_domain::key::KeyRecord;
 use tally_domain::reason::ExactReason;
-use tally_domain::{DerivationPath, Edition, HsmKeyRecord, Intent, PayloadKind, Reason, Refusal, Scheme, WalletFormat};
+use tally_domain::{
+    Coded, DerivationPath, Edition, HsmKeyRecord, Intent, PayloadKind, Reason, Refusal, Scheme, WalletFormat,
+};
 
 /// The payload as a threshold key signs it.
 pub(crate) fn for_threshold_key(edition: Edition, intent: &Intent, record: &KeyRecord) -> Result<Decoded, Refusal> {
@@ -80,5 +82,5 @@ fn refusal(error: ChainError) -> Refusal {
         ChainError::NeedsEditionThree => Refusal::from(ExactReason::EDITION_TOO_OLD).with("edition", "3"),
         _ => Refusal::new(error.reason()),
     };
-    refusal.with("detail", error.to_string())
+    refusal.with_detail(error.text())
 }

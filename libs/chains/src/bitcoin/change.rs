@@ -16,7 +16,7 @@ use super::receivers::Receivers;
 use super::remark::Remark;
 use bitcoin::Script;
 use std::collections::BTreeMap;
-use tally_domain::{DerivationPath, Edition, Reason, Scheme};
+use tally_domain::{DerivationPath, Edition, Phrase, Reason, Scheme, phrase};
 
 /// An input, with the path of our child key that signs it. If several of our keys sign it, this is the first one's
 /// path.
@@ -143,7 +143,7 @@ impl<'c, 'a, 'w> ChangeDetector<'c, 'a, 'w> {
             // A receiving address of another type is a deliberate choice, so the policy decides.
             _ if steps.first() == Some(&0) => Ok(payment(Some(Remark::OtherType { path: owned() }))),
             _ => Err(PsbtFault::NeedsEditionThree {
-                what: "change of an address type that no input has",
+                what: phrase!("psbt.new_change_type", "change of an address type that no input has"),
                 reason: Reason::TxUnsafe,
             }),
         }
@@ -169,14 +169,24 @@ impl<'c, 'a, 'w> ChangeDetector<'c, 'a, 'w> {
 }
 
 /// The likely reason that an honest wallet marked this script as change.
-fn false_change_advice(script: &Script, scheme: Scheme) -> &'static str {
+fn false_change_advice(script: &Script, scheme: Scheme) -> Phrase {
     match (script.is_p2tr(), scheme == Scheme::Taproot) {
-        (true, false) => "an ECDSA key cannot spend a Taproot output, so use P2WPKH, P2SH-P2WPKH or P2PKH for change",
-        (false, true) => "a Taproot key can spend only Taproot outputs, so use P2TR for change",
-        (true, true) => "correct its `tapBip32Derivation`, and give change no script tree",
-        _ if script.is_p2wsh() || script.is_p2sh() => {
-            "correct its `bip32Derivation`, and for multisig add its `witnessScript` and any `redeemScript`"
+        (true, false) => phrase!(
+            "psbt.ecdsa_change",
+            "an ECDSA key cannot spend a Taproot output, so use P2WPKH, P2SH-P2WPKH or P2PKH for change"
+        ),
+        (false, true) => {
+            phrase!("psbt.taproot_change", "a Taproot key can spend only Taproot outputs, so use P2TR for change")
         }
-        _ => "correct its `bip32Derivation`, and check the wallet that built the PSBT",
+        (true, true) => {
+            phrase!("psbt.taproot_path", "correct its `tapBip32Derivation`, and give change no script tree")
+        }
+        _ if script.is_p2wsh() || script.is_p2sh() => {
+            phrase!(
+                "psbt.multisig_path",
+                "correct its `bip32Derivation`, and for multisig add its `witnessScript` and any `redeemScript`"
+            )
+        }
+        _ => phrase!("psbt.change_path", "correct its `bip32Derivation`, and check the wallet that built the PSBT"),
     }
 }

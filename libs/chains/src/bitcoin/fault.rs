@@ -7,10 +7,10 @@ use super::relay::BASE_BYTES_MIN;
 use crate::wallet::INDEX_MAX;
 use std::fmt;
 use tally_domain::signatures::SIGNATURES_MAX;
-use tally_domain::{DerivationPath, Reason};
+use tally_domain::{Coded, DerivationPath, Phrase, Reason, Text, coded, phrase};
 
 /// A fault in a PSBT, with its location.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 #[error("{part}{fault}")]
 pub struct BadPsbt {
     /// The location.
@@ -32,16 +32,22 @@ pub enum PsbtPart {
 
 impl fmt::Display for PsbtPart {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text())
+    }
+}
+
+impl Coded for PsbtPart {
+    fn text(&self) -> Text {
         match self {
-            Self::Global => Ok(()),
-            Self::Input(index) => write!(f, "input {index}: "),
-            Self::Output(index) => write!(f, "output {index}: "),
+            Self::Global => Text::default(),
+            Self::Input(index) => coded!("psbt.input", "input {index}: "),
+            Self::Output(index) => coded!("psbt.output", "output {index}: "),
         }
     }
 }
 
 /// A fault in one part of a PSBT.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 #[non_exhaustive]
 pub enum PsbtFault {
     /// The magic bytes are wrong.
@@ -49,24 +55,24 @@ pub enum PsbtFault {
     Magic,
     /// Larger than [`PSBT_MAX_BYTES`].
     #[error(
-        "the file is larger than {} MiB, which holds 500 inputs with previous transactions of 30 KB; spend fewer \
+        "the file is larger than {max} MiB, which holds 500 inputs with previous transactions of 30 KB; spend fewer \
          coins per transaction, or remove the witnesses from the previous transactions",
-        PSBT_MAX_BYTES >> 20
+        max = PSBT_MAX_BYTES >> 20
     )]
     TooLarge,
     /// Larger than edition 2 allows.
     #[error(
-        "the file is larger than {} MiB; spend fewer coins per transaction, or use a policy bundle with \
-         `edition = 3`, which allows {} MiB",
-        EDITION_TWO_MAX_BYTES >> 20,
-        PSBT_MAX_BYTES >> 20
+        "the file is larger than {max} MiB; spend fewer coins per transaction, or use a policy bundle with \
+         `edition = 3`, which allows {later_max} MiB",
+        max = EDITION_TWO_MAX_BYTES >> 20,
+        later_max = PSBT_MAX_BYTES >> 20
     )]
     TooLargeForEdition,
     /// Something that only edition 3 signs.
     #[error("{what} needs a policy bundle with `edition = 3`")]
     NeedsEditionThree {
         /// The feature that the transaction uses.
-        what: &'static str,
+        what: Phrase,
         /// The reason with which nodes of release 0.2.0 refuse it.
         reason: Reason,
     },
@@ -110,7 +116,7 @@ pub enum PsbtFault {
     #[error("it has fields for {what}, which are not supported")]
     Unsupported {
         /// The unsupported feature.
-        what: &'static str,
+        what: Phrase,
     },
     /// No input, or no output.
     #[error("the transaction needs at least one input and one output")]
@@ -135,9 +141,9 @@ pub enum PsbtFault {
     },
     /// The transaction exceeds the weight that Bitcoin nodes relay even without signatures.
     #[error(
-        "the transaction exceeds the {} virtual bytes that Bitcoin nodes relay, which hold about 3200 P2WPKH outputs \
-         or 1469 P2WPKH inputs; split it into several transactions",
-        WEIGHT_MAX / 4
+        "the transaction exceeds the {max} virtual bytes that Bitcoin nodes relay, which hold about 3200 P2WPKH \
+         outputs or 1469 P2WPKH inputs; split it into several transactions",
+        max = WEIGHT_MAX / 4
     )]
     TooHeavyUnsigned,
     /// The signed transaction would exceed the weight that Bitcoin nodes relay.
@@ -151,7 +157,7 @@ pub enum PsbtFault {
         /// The limit, in virtual bytes.
         max: u64,
         /// The kind of transaction that has this limit.
-        what: &'static str,
+        what: Phrase,
         /// Number of inputs.
         inputs: usize,
         /// How many of the first inputs fit.
@@ -258,7 +264,7 @@ pub enum PsbtFault {
     #[error("it is marked as this key's change, but pays a script that the key does not have; {advice}")]
     FalseChange {
         /// What an honest wallet would have to correct.
-        advice: &'static str,
+        advice: Phrase,
     },
     /// Before edition 3: an output pays this key at a path that no wallet scans.
     #[error(
@@ -304,7 +310,7 @@ pub enum PsbtFault {
 impl PsbtFault {
     /// An anchor among the inputs before edition 3.
     pub(super) fn anchor_input() -> Self {
-        Self::NeedsEditionThree { what: "spending an anchor", reason: Reason::TxType }
+        Self::NeedsEditionThree { what: phrase!("psbt.anchor_input", "spending an anchor"), reason: Reason::TxType }
     }
 
     pub(super) fn at(self, part: PsbtPart) -> BadPsbt {

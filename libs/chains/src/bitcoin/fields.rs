@@ -3,6 +3,7 @@
 
 use super::fault::{PsbtFault, PsbtPart};
 use super::maps::{Map, compact_size};
+use tally_domain::{Phrase, phrase};
 
 pub(super) mod global {
     pub const UNSIGNED_TX: u8 = 0x00;
@@ -55,8 +56,8 @@ pub(super) mod output {
 /// Lock times below this are heights, and the others times.
 const LOCKTIME_THRESHOLD: u32 = 500_000_000;
 
-const SILENT_PAYMENTS: &str = "silent payments (BIP-375)";
-const MUSIG: &str = "MuSig2 (BIP-373)";
+const SILENT_PAYMENTS: Phrase = phrase!("psbt.silent_payments", "silent payments (BIP-375)");
+const MUSIG: Phrase = phrase!("psbt.musig", "MuSig2 (BIP-373)");
 
 /// Checks the form of each known field of a map.
 pub(super) fn check(part: PsbtPart, map: &Map<'_>, is_v2: bool) -> Result<(), PsbtFault> {
@@ -90,7 +91,11 @@ fn check_global(kind: u8, key: &[u8], value: &[u8], is_v2: bool) -> FieldCheck {
         TX_MODIFIABLE => (has_length(1), true),
         VERSION => (has_length(4), false),
         0x07 | 0x08 => return Err(PsbtFault::Unsupported { what: SILENT_PAYMENTS }),
-        0x09 => return Err(PsbtFault::Unsupported { what: "a message (BIP-322) in the form of a transaction" }),
+        0x09 => {
+            return Err(PsbtFault::Unsupported {
+                what: phrase!("psbt.message", "a message (BIP-322) in the form of a transaction"),
+            });
+        }
         _ => (true, false),
     })
 }

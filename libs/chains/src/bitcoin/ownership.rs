@@ -9,10 +9,10 @@ use super::lock::Lock;
 use super::maps::Map;
 use super::prevout::{is_final, spends_anchor};
 use super::psbt::Psbt;
-use tally_domain::{DerivationPath, Scheme};
+use tally_domain::{Coded, DerivationPath, Scheme};
 
 /// The reason that a coin is not recognised as the key's own.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 #[non_exhaustive]
 pub enum ForeignCoin {
     /// The key's scheme cannot spend the coin's script.

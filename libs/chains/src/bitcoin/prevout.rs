@@ -10,7 +10,7 @@ use super::psbt::Psbt;
 use bitcoin::consensus::deserialize;
 use bitcoin::transaction::Version;
 use bitcoin::{Amount, OutPoint, Script, ScriptBuf, Transaction, TxOut};
-use tally_domain::{Edition, Reason};
+use tally_domain::{Edition, Reason, phrase};
 
 /// The output that an input spends.
 pub struct Prevout {
@@ -76,7 +76,7 @@ fn read_one(edition: Edition, map: &Map<'_>, outpoint: OutPoint) -> Result<Prevo
         // moves nothing. Its coin is not an anchor, and comes from a virtual transaction that spends nothing.
         Amount::ZERO if !is_anchor && !has_real_parent => Err(PsbtFault::Amount),
         Amount::ZERO if edition < Edition::Three => Err(PsbtFault::NeedsEditionThree {
-            what: "spending an anchor or another output of zero value",
+            what: phrase!("psbt.empty_input", "spending an anchor or another output of zero value"),
             reason: Reason::TxUnparseable,
         }),
         value if value > Amount::MAX_MONEY => Err(PsbtFault::Amount),

@@ -12,7 +12,7 @@ use super::prevout::Prevout;
 use super::psbt::{Psbt, WEIGHT_MAX};
 use bitcoin::transaction::Version;
 use bitcoin::{Transaction, TxIn, TxOut};
-use tally_domain::{Edition, Reason};
+use tally_domain::{Edition, Phrase, Reason, phrase};
 
 /// The maximum length of a DER-encoded low-s ECDSA signature, including its sighash type byte.
 const ECDSA_BYTES: usize = 72;
@@ -36,7 +36,7 @@ pub(super) const BASE_BYTES_MIN: usize = 65;
 pub(super) fn virtual_bytes(edition: Edition, psbt: &Psbt<'_>, prevouts: &[Prevout]) -> Result<u64, BadPsbt> {
     let tx = with_placeholder_signatures(psbt, prevouts)?;
     if edition < Edition::Three {
-        return Ok(check_weight(&tx, WEIGHT_MAX, "a transaction")?);
+        return Ok(check_weight(&tx, WEIGHT_MAX, phrase!("psbt.transaction", "a transaction"))?);
     }
     if tx.base_size() < BASE_BYTES_MIN {
         return Err(PsbtFault::TooSmall.into());
@@ -51,9 +51,12 @@ pub(super) fn virtual_bytes(edition: Edition, psbt: &Psbt<'_>, prevouts: &[Prevo
         is_child = true;
     }
     let (max, what) = match tx.version {
-        TRUC if is_child => (TRUC_CHILD_WEIGHT_MAX, "a version 3 transaction that spends an unconfirmed anchor"),
-        TRUC => (TRUC_WEIGHT_MAX, "a version 3 transaction"),
-        _ => (WEIGHT_MAX, "a transaction"),
+        TRUC if is_child => (
+            TRUC_CHILD_WEIGHT_MAX,
+            phrase!("psbt.truc_child", "a version 3 transaction that spends an unconfirmed anchor"),
+        ),
+        TRUC => (TRUC_WEIGHT_MAX, phrase!("psbt.truc", "a version 3 transaction")),
+        _ => (WEIGHT_MAX, phrase!("psbt.transaction", "a transaction")),
     };
     Ok(check_weight(&tx, max, what)?)
 }
@@ -76,7 +79,7 @@ fn with_placeholder_signatures(psbt: &Psbt<'_>, prevouts: &[Prevout]) -> Result<
 }
 
 /// Returns the virtual size, or a fault that says how many of the first inputs fit.
-fn check_weight(tx: &Transaction, max: u64, what: &'static str) -> Result<u64, PsbtFault> {
+fn check_weight(tx: &Transaction, max: u64, what: Phrase) -> Result<u64, PsbtFault> {
     let weight = tx.weight();
     if weight.to_wu() <= max {
         return Ok(weight.to_vbytes_ceil());
@@ -119,7 +122,7 @@ impl DustCheck {
             return Err(PsbtFault::Dust { amount, min });
         }
         if self.edition < Edition::Three {
-            let what = "an anchor or other dust in a transaction that pays no fee";
+            let what = phrase!("psbt.free_dust", "an anchor or other dust in a transaction that pays no fee");
             return Err(PsbtFault::NeedsEditionThree { what, reason: Reason::TxUnsafe });
         }
         Ok(())

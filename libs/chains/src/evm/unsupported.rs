@@ -3,9 +3,10 @@
 //! No message suggests removing a field, because the remaining transaction would do something else.
 
 use crate::json::same_name;
+use tally_domain::Coded;
 
 /// A known type of transaction that is never signed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Coded)]
 pub enum UnsupportedType {
     /// EIP-4844.
     #[error("transactions with blobs (EIP-4844, type 0x03) are not signed; post blobs from another wallet")]

@@ -4,12 +4,13 @@ use super::pain001::FIRST_EDITION_TRANSFERS_MAX;
 use super::terms::SERVICES_MAX;
 use super::{DEPTH_MAX, ELEMENTS_MAX, FILE_MAX_BYTES, TRANSFERS_MAX};
 use tally_domain::account::{BadIban, HiddenChar};
+use tally_domain::{Coded, Phrase, Text};
 
 /// Longest part of a wrong value that an error repeats.
 pub(super) const EXCERPT_MAX_CHARS: usize = 64;
 
 /// A payment file is refused.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 #[error("line {line}: {fault}")]
 pub struct BadPayment {
     /// Line of the file, from 1.
@@ -19,11 +20,11 @@ pub struct BadPayment {
 }
 
 /// A fault in a payment file. The message explains how to fix it.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 #[non_exhaustive]
 pub enum Fault {
     /// More than [`FILE_MAX_BYTES`].
-    #[error("the file is larger than {} bytes; send the payments in several files", FILE_MAX_BYTES)]
+    #[error("the file is larger than {FILE_MAX_BYTES} bytes; send the payments in several files")]
     Oversized,
     /// Another encoding, and none is declared.
     #[error("the byte 0x{byte:02X} is not UTF-8, and the file declares no other encoding; save it as UTF-8")]
@@ -76,7 +77,7 @@ pub enum Fault {
     #[error("this is not well-formed XML: {message}")]
     NotXml {
         /// The XML parser's message.
-        message: String,
+        message: Text,
     },
     /// A document type, which could define entities.
     #[error("the file has a document type (DTD), which is not supported; remove it")]
@@ -94,7 +95,7 @@ pub enum Fault {
     #[error("a {what} splits the text of `{within}`, which XML parsers handle inconsistently; remove it")]
     SplitText {
         /// The construct that splits it.
-        what: &'static str,
+        what: Phrase,
         /// The element.
         within: String,
     },
@@ -114,13 +115,13 @@ pub enum Fault {
     #[error("the file binds too many namespaces; keep only the pain.001 namespace")]
     TooManyNamespaces,
     /// Elements are nested too deeply.
-    #[error("the file's XML elements are nested more than {} deep", DEPTH_MAX)]
+    #[error("the file's XML elements are nested more than {DEPTH_MAX} deep")]
     TooDeep,
     /// More than [`ELEMENTS_MAX`].
-    #[error("the file has more than {} elements; send the payments in several files", ELEMENTS_MAX)]
+    #[error("the file has more than {ELEMENTS_MAX} elements; send the payments in several files")]
     TooManyElements,
     /// More than [`TRANSFERS_MAX`].
-    #[error("the file has more than {} transfers; send them in several files", TRANSFERS_MAX)]
+    #[error("the file has more than {TRANSFERS_MAX} transfers; send them in several files")]
     TooManyTransfers,
     /// The file has more transfers than bundle edition 1 allows.
     #[error(
@@ -209,7 +210,7 @@ pub enum Fault {
         /// The supplied value, truncated.
         given: String,
         /// A description of the valid values.
-        want: &'static str,
+        want: Phrase,
     },
     /// The value is not a valid IBAN of any country.
     #[error("`{given}` is not a valid IBAN: {why}")]

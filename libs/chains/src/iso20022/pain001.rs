@@ -10,7 +10,7 @@ use super::terms::Terms;
 use super::value::{self, Decimal};
 use super::xml::Element;
 use tally_domain::facts::{Amount, CreditTransfer, PaymentBlock, PaymentFacts};
-use tally_domain::{Currency, Edition};
+use tally_domain::{Currency, Edition, phrase};
 
 /// Maximum number of transfers in a file. The approval text has one line per transfer, and should fit the default gRPC
 /// client limit of 4 MiB.
@@ -173,7 +173,7 @@ impl Reader {
     fn block(&mut self, element: Element) -> Result<PaymentBlock, BadPayment> {
         Fields::read(element, |block| {
             let id = value::id(&block.required("PmtInfId")?)?;
-            let transfer = "only transfers (`TRF` and `TRA`) are supported; cheques are not";
+            let transfer = phrase!("payment.method", "only transfers (`TRF` and `TRA`) are supported; cheques are not");
             value::one_of(&block.required("PmtMtd")?, &["TRF", "TRA"], transfer)?;
             let count = block.optional("NbOfTxs")?.as_ref().map(value::count).transpose()?;
             let totals = Totals::read(block, count)?;

@@ -5,7 +5,7 @@ use super::fields::Fields;
 use super::pain001::Version;
 use super::value;
 use super::xml::Element;
-use tally_domain::{Account, Agent, Currency, Edition};
+use tally_domain::{Account, Agent, Currency, Edition, phrase};
 
 /// Longest code of a clearing system (`ExternalClearingSystemIdentification1Code`).
 const SYSTEM_MAX_CHARS: usize = 5;
@@ -61,10 +61,12 @@ pub(super) fn agent(edition: Edition, version: Version, element: Option<Element>
             );
         }
         let bic = institution.optional(version.bic_element())?;
-        let bic = bic.map(|e| value::value(&e, "8 or 11 characters (ISO 9362)", Agent::bic)).transpose()?;
+        let bic = bic
+            .map(|e| value::value(&e, phrase!("payment.bic", "8 or 11 characters (ISO 9362)"), Agent::bic))
+            .transpose()?;
         let clearing = institution.optional("ClrSysMmbId")?.map(|e| clearing(edition, e, bic.as_ref())).transpose()?;
         if let Some(other) = institution.optional("Othr")? {
-            let hint = "only `NOTPROVIDED` is supported";
+            let hint = phrase!("payment.other_bank", "only `NOTPROVIDED` is supported");
             Fields::read(other, |other| value::one_of(&other.required("Id")?, &["NOTPROVIDED"], hint))?;
         }
         institution.skip_informational(&["Nm", "PstlAdr", "LEI"])?;
@@ -100,7 +102,7 @@ fn clearing(edition: Edition, element: Element, bic: Option<&Agent>) -> Result<A
             let read = |given: &str| Agent::normalized_clearing(system.as_deref(), bic, &without_spaces(given));
             return read(value::text_only(&member)?).map_err(|form| value::invalid(&member, form));
         }
-        let want = "1 to 35 letters, digits and `-`";
+        let want = phrase!("clearing.member", "1 to 35 letters, digits and `-`");
         value::value(&member, want, |member| match &system {
             Some(system) => Agent::clearing(system, &without_spaces(member)),
             None => Agent::unnamed_clearing(bic, &without_spaces(member)),
@@ -112,7 +114,11 @@ fn system_code(edition: Edition, element: &Element) -> Result<String, BadPayment
     if edition < Edition::Four {
         return value::code(element, SYSTEM_MAX_CHARS);
     }
-    value::one_of(element, &STANDARD_SYSTEMS, "ISO 20022's code of a clearing system, such as `USABA` or `GBDSC`")
+    value::one_of(
+        element,
+        &STANDARD_SYSTEMS,
+        phrase!("payment.clearing_system", "ISO 20022's code of a clearing system, such as `USABA` or `GBDSC`"),
+    )
 }
 
 /// Removes the spaces that separate groups of digits in a clearing number or account number.
@@ -126,10 +132,16 @@ fn other_account(edition: Edition, element: Element, bank: Option<&Agent>) -> Re
     Fields::read(element, |other| {
         let scheme = other.optional("SchmeNm")?.map(|scheme| {
             Fields::read(scheme, |scheme| match scheme.optional("Prtry")? {
-                Some(proprietary) => {
-                    value::one_of(&proprietary, &[BANKGIRO], "only `BGNR`, a bankgiro number, is supported")
-                }
-                None => value::one_of(&scheme.required("Cd")?, &["BBAN"], "only `BBAN` is supported"),
+                Some(proprietary) => value::one_of(
+                    &proprietary,
+                    &[BANKGIRO],
+                    phrase!("payment.bankgiro", "only `BGNR`, a bankgiro number, is supported"),
+                ),
+                None => value::one_of(
+                    &scheme.required("Cd")?,
+                    &["BBAN"],
+                    phrase!("payment.bban", "only `BBAN` is supported"),
+                ),
             })
         });
         let id = other.required("Id")?;
@@ -141,7 +153,7 @@ fn other_account(edition: Edition, element: Element, bank: Option<&Agent>) -> Re
         let is_bankgiro = scheme.transpose()?.is_some_and(|scheme| scheme == BANKGIRO);
         let bankgirot = Agent::clearing("SESBA", "9900").filter(|_| is_bankgiro);
         let bank = bankgirot.as_ref().or(bank).ok_or_else(|| other.fault(Fault::AccountWithoutBank))?;
-        let want = "1 to 34 letters, digits, `-`, `.` and `/`";
+        let want = phrase!("payment.account", "1 to 34 letters, digits, `-`, `.` and `/`");
         value::value(&id, want, |id| Account::other(bank, &without_spaces(id)))
     })
 }

@@ -7,6 +7,7 @@ use super::pain001::Version;
 use super::value;
 use super::xml::Element;
 use tally_domain::facts::PaymentTerms;
+use tally_domain::phrase;
 
 /// Who bears the charges (`ChargeBearerType1Code`).
 const CHARGES: [&str; 4] = ["CRED", "DEBT", "SHAR", "SLEV"];
@@ -40,7 +41,8 @@ impl Terms {
     pub(super) fn read(fields: &mut Fields, version: Version) -> Result<Self, BadPayment> {
         let kind = fields.optional("PmtTpInf")?.map(|e| (e.line, e));
         let kind = kind.map(|(line, element)| Ok((PaymentType::read(element, version)?, line))).transpose()?;
-        let bearer = |e: &Element| value::one_of(e, &CHARGES, "`DEBT`, `CRED`, `SHAR` or `SLEV`");
+        let bearer =
+            |e: &Element| value::one_of(e, &CHARGES, phrase!("payment.charges", "`DEBT`, `CRED`, `SHAR` or `SLEV`"));
         let charges = fields.optional("ChrgBr")?.map(|e| Ok((bearer(&e)?, e.line))).transpose()?;
         Ok(Self { kind, charges })
     }
@@ -70,7 +72,9 @@ impl PaymentType {
     fn read(element: Element, version: Version) -> Result<Self, BadPayment> {
         Fields::read(element, |kind| {
             let priority = kind.optional("InstrPrty")?;
-            let priority = priority.map(|e| value::one_of(&e, &["HIGH", "NORM"], "`HIGH` or `NORM`")).transpose()?;
+            let priority = priority
+                .map(|e| value::one_of(&e, &["HIGH", "NORM"], phrase!("payment.priority", "`HIGH` or `NORM`")))
+                .transpose()?;
             let services = match version {
                 Version::V03 => kind.optional("SvcLvl")?.into_iter().collect(),
                 Version::V09OrV11 => kind.zero_or_more("SvcLvl"),

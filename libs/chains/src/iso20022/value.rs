@@ -4,7 +4,7 @@ use super::fault::{BadPayment, Fault, excerpt};
 use super::fields::{reject_attributes, unsupported_attribute};
 use super::xml::{Element, SPACE};
 use tally_domain::account::{BadIban, HiddenChar};
-use tally_domain::{Account, Currency, Edition};
+use tally_domain::{Account, Currency, Edition, Phrase, phrase};
 use time::Month;
 
 /// Maximum digits in an amount or control sum (ISO 20022 `DecimalNumber` and amounts).
@@ -62,7 +62,7 @@ fn leaf_text(element: &Element) -> Result<&str, BadPayment> {
 }
 
 /// Returns the fault for a malformed value.
-pub(super) fn invalid(element: &Element, want: &'static str) -> BadPayment {
+pub(super) fn invalid(element: &Element, want: Phrase) -> BadPayment {
     let name = element.name.clone();
     element.fault(match HiddenChar::first(&element.text) {
         Some(character) => Fault::Hidden { element: name, character },
@@ -71,34 +71,30 @@ pub(super) fn invalid(element: &Element, want: &'static str) -> BadPayment {
 }
 
 /// Parses the element's text with `read`. `want` describes the expected format for the error message.
-pub(super) fn value<T>(
-    element: &Element,
-    want: &'static str,
-    read: impl FnOnce(&str) -> Option<T>,
-) -> Result<T, BadPayment> {
+pub(super) fn value<T>(element: &Element, want: Phrase, read: impl FnOnce(&str) -> Option<T>) -> Result<T, BadPayment> {
     read(text_only(element)?).ok_or_else(|| invalid(element, want))
 }
 
 /// Reads human-readable text of at most 35 characters.
 pub(super) fn id(element: &Element) -> Result<String, BadPayment> {
-    display_text(element, 35, "1 to 35 characters in one line")
+    display_text(element, 35, phrase!("payment.id", "1 to 35 characters in one line"))
 }
 
 /// Reads human-readable text of at most 140 characters.
 pub(super) fn name(element: &Element) -> Result<String, BadPayment> {
-    display_text(element, 140, "1 to 140 characters in one line")
+    display_text(element, 140, phrase!("payment.name", "1 to 140 characters in one line"))
 }
 
 /// A code of at most that many upper-case letters and digits.
 pub(super) fn code(element: &Element, max: usize) -> Result<String, BadPayment> {
-    value(element, "a code of upper-case letters and digits, not too long", |s| {
+    value(element, phrase!("payment.code", "a code of upper-case letters and digits, not too long"), |s| {
         let plain = s.bytes().all(|b| b.is_ascii_uppercase() || b.is_ascii_digit());
         ((1..=max).contains(&s.len()) && plain).then(|| s.to_owned())
     })
 }
 
 /// One of these codes.
-pub(super) fn one_of(element: &Element, codes: &[&str], want: &'static str) -> Result<String, BadPayment> {
+pub(super) fn one_of(element: &Element, codes: &[&str], want: Phrase) -> Result<String, BadPayment> {
     value(element, want, |s| codes.contains(&s).then(|| s.to_owned()))
 }
 
@@ -157,7 +153,7 @@ pub(super) fn amount(element: &Element) -> Result<(Currency, u128), BadPayment> 
     }
 }
 
-const DECIMAL_FORM: &str = "digits with at most one point, 18 digits at most";
+const DECIMAL_FORM: Phrase = phrase!("payment.decimal", "digits with at most one point, 18 digits at most");
 
 /// A sum, in a currency that is not known yet.
 pub(super) fn sum(element: &Element) -> Result<Decimal, BadPayment> {
@@ -166,7 +162,7 @@ pub(super) fn sum(element: &Element) -> Result<Decimal, BadPayment> {
 
 /// A count.
 pub(super) fn count(element: &Element) -> Result<u64, BadPayment> {
-    value(element, "1 to 15 digits", |s| {
+    value(element, phrase!("payment.count", "1 to 15 digits"), |s| {
         let digits = (1..=COUNT_DIGITS_MAX).contains(&s.len()) && s.bytes().all(|b| b.is_ascii_digit());
         s.parse().ok().filter(|_| digits)
     })
@@ -174,7 +170,7 @@ pub(super) fn count(element: &Element) -> Result<u64, BadPayment> {
 
 /// A date, with or without a time zone.
 pub(super) fn date(element: &Element) -> Result<String, BadPayment> {
-    value(element, "a date such as 2026-11-23", |s| {
+    value(element, phrase!("payment.date", "a date such as 2026-11-23"), |s| {
         let date = s.trim_matches(SPACE);
         // YYYY-MM-DD has 10 characters.
         let (day, zone) = date.split_at_checked(10)?;
@@ -184,7 +180,7 @@ pub(super) fn date(element: &Element) -> Result<String, BadPayment> {
 
 /// A date and time, with or without a time zone.
 pub(super) fn date_time(element: &Element) -> Result<String, BadPayment> {
-    value(element, "a date and time such as 2026-11-21T22:01:00Z", |s| {
+    value(element, phrase!("payment.time", "a date and time such as 2026-11-21T22:01:00Z"), |s| {
         let time = s.trim_matches(SPACE);
         is_date_time(time).then(|| time.to_owned())
     })
@@ -192,7 +188,7 @@ pub(super) fn date_time(element: &Element) -> Result<String, BadPayment> {
 
 /// Reads text that is displayed verbatim. Rejects control characters, which could forge a log line, and bidirectional
 /// controls, which could make one name look like another.
-fn display_text(element: &Element, max_chars: usize, want: &'static str) -> Result<String, BadPayment> {
+fn display_text(element: &Element, max_chars: usize, want: Phrase) -> Result<String, BadPayment> {
     let text = text_only(element)?;
     let name = || element.name.clone();
     let is_bidi = |c: &char| matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');

@@ -7,6 +7,7 @@ use quick_xml::Reader;
 use quick_xml::errors::SyntaxError;
 use quick_xml::events::{BytesDecl, BytesRef, BytesStart, Event};
 use tally_domain::account::HiddenChar;
+use tally_domain::{Phrase, phrase};
 
 /// Maximum file size, which is the limit for detached content.
 pub const FILE_MAX_BYTES: usize = tally_domain::detached::CONTENT_MAX_BYTES;
@@ -41,7 +42,7 @@ pub(super) struct Element {
     pub(super) text: String,
     pub(super) children: Vec<Element>,
     /// A construct that makes some parsers split the text.
-    split_by: Option<&'static str>,
+    split_by: Option<Phrase>,
     /// The start and end offsets of its CDATA section within the text.
     cdata: Option<(usize, usize)>,
 }
@@ -67,7 +68,11 @@ impl Element {
         let outside = |(start, end): (usize, usize)| [self.text.get(..start), self.text.get(end..)];
         let has_outer_text =
             self.cdata.is_some_and(|span| outside(span).iter().flatten().any(|t| !t.trim_matches(SPACE).is_empty()));
-        if has_outer_text { Err(Fault::SplitText { what: "CDATA section", within: within() }) } else { Ok(()) }
+        if has_outer_text {
+            Err(Fault::SplitText { what: phrase!("xml.cdata", "CDATA section"), within: within() })
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -129,20 +134,30 @@ impl TreeBuilder {
             Event::Text(text) => self.text(&text.xml10_content())?,
             Event::GeneralRef(reference) => self.text(&character(&reference)?)?,
             Event::Decl(declaration) if first => check_declaration(&declaration)?,
-            Event::Decl(_) => return Err(malformed("the XML declaration is not at the start")),
+            Event::Decl(_) => {
+                return Err(malformed(phrase!("xml.late_declaration", "the XML declaration is not at the start")));
+            }
             Event::DocType(_) => return Err(Fault::Doctype),
             Event::PI(_) => return Err(Fault::Instruction),
-            Event::Comment(_) => self.open.last_mut().into_iter().for_each(|e| e.split_by = Some("comment")),
+            Event::Comment(_) => {
+                self.open.last_mut().into_iter().for_each(|e| e.split_by = Some(phrase!("xml.comment", "comment")))
+            }
             Event::CData(data) => self.cdata(&data.xml10_content())?,
             Event::Eof if !self.open.is_empty() => return Err(Fault::Truncated),
-            Event::Eof => return self.root.take().map(Step::End).ok_or_else(|| malformed("there is no element")),
+            Event::Eof => {
+                return self
+                    .root
+                    .take()
+                    .map(Step::End)
+                    .ok_or_else(|| malformed(phrase!("xml.empty", "there is no element")));
+            }
         }
         Ok(Step::More)
     }
 
     fn open(&mut self, tag: &BytesStart<'_>, line: usize) -> Result<(), Fault> {
         if self.root.is_some() {
-            return Err(malformed("there is more than one root element"));
+            return Err(malformed(phrase!("xml.two_roots", "there is more than one root element")));
         }
         self.count()?;
         if self.open.len() >= DEPTH_MAX {
@@ -153,7 +168,7 @@ impl TreeBuilder {
         let name = tag.name().into_inner();
         let (prefix, name) = name.split_once(':').unwrap_or(("", name));
         if name.is_empty() || !name.bytes().all(|b| b.is_ascii_alphanumeric()) {
-            return Err(malformed("an element has a name that is not in the standard"));
+            return Err(malformed(phrase!("xml.element_name", "an element has a name that is not in the standard")));
         }
         let namespace = self.namespace(prefix)?;
         let mut element = Element {
@@ -191,9 +206,9 @@ impl TreeBuilder {
         let mut others = Vec::new();
         for attribute in tag.attributes() {
             self.count()?;
-            let attribute = attribute.map_err(|e| Fault::NotXml { message: e.to_string() })?;
+            let attribute = attribute.map_err(|e| Fault::NotXml { message: e.to_string().into() })?;
             if attribute.value.contains('<') {
-                return Err(malformed("there is a `<` in an attribute"));
+                return Err(malformed(phrase!("xml.attribute", "there is a `<` in an attribute")));
             }
             let value = quick_xml::escape::unescape(&attribute.value);
             let value = value.map_err(|_| Fault::Entity { name: excerpt(attribute.value.trim_matches(['&', ';'])) })?;
@@ -242,24 +257,24 @@ impl TreeBuilder {
 
     fn text(&mut self, text: &str) -> Result<(), Fault> {
         match self.open.last_mut() {
-            Some(_) if text.contains("]]>") => Err(malformed("`]]>` in text")),
+            Some(_) if text.contains("]]>") => Err(malformed(phrase!("xml.cdata_end", "`]]>` in text"))),
             Some(element) => {
                 element.text.push_str(text);
                 Ok(())
             }
             None if text.trim_matches(SPACE).is_empty() => Ok(()),
-            None => Err(malformed("there is text outside of the elements")),
+            None => Err(malformed(phrase!("xml.outer_text", "there is text outside of the elements"))),
         }
     }
 
     fn cdata(&mut self, text: &str) -> Result<(), Fault> {
         let Some(element) = self.open.last_mut() else {
-            return Err(malformed("there is text outside of the elements"));
+            return Err(malformed(phrase!("xml.outer_text", "there is text outside of the elements")));
         };
         let start = element.text.len();
         element.text.push_str(text);
         if element.cdata.replace((start, element.text.len())).is_some() {
-            element.split_by = Some("second CDATA section");
+            element.split_by = Some(phrase!("xml.second_cdata", "second CDATA section"));
         }
         Ok(())
     }
@@ -291,12 +306,12 @@ fn check_declaration(declaration: &BytesDecl<'_>) -> Result<(), Fault> {
 fn syntax_fault(e: &quick_xml::Error) -> Fault {
     match e {
         quick_xml::Error::Syntax(s) if *s != SyntaxError::InvalidBangMarkup => Fault::Truncated,
-        other => Fault::NotXml { message: excerpt(&other.to_string()) },
+        other => Fault::NotXml { message: excerpt(&other.to_string()).into() },
     }
 }
 
-fn malformed(message: &str) -> Fault {
-    Fault::NotXml { message: message.into() }
+fn malformed(message: Phrase) -> Fault {
+    Fault::NotXml { message: message.clone() }
 }
 
 /// XML 1.0, 2.2.

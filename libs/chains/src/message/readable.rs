@@ -3,7 +3,7 @@
 use serde::Deserializer as _;
 use serde::de::{IgnoredAny, MapAccess, Visitor};
 use std::fmt;
-use tally_domain::{Edition, text};
+use tally_domain::{Coded, Edition, Phrase, phrase, text};
 
 /// Contracts such as Safe treat a message of this length as a digest signed with `eth_sign`, and some chains treat it
 /// as a transaction digest. A brute-force search can find a digest that looks like text.
@@ -11,7 +11,7 @@ const DIGEST_BYTES: usize = 32;
 
 /// The reason that a message does not count as text. These strings are part of the text that approvers sign, so a
 /// released edition must not change them.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Coded)]
 #[non_exhaustive]
 pub enum NotReadable {
     /// The message is exactly 32 bytes long, so it could be a transaction digest.
@@ -46,12 +46,12 @@ pub enum NotReadable {
 
 impl NotReadable {
     /// Returns advice on how to fix the message.
-    pub fn advice(self) -> &'static str {
+    pub fn advice(self) -> Phrase {
         match self {
-            Self::Digest => "add a word or take one out",
-            Self::NotUtf8 { .. } | Self::Wide => "save it as UTF-8",
-            Self::Control { .. } => "leave them out",
-            Self::Transaction { .. } => "transactions of such chains are not signed",
+            Self::Digest => phrase!("message.change_length", "add a word or take one out"),
+            Self::NotUtf8 { .. } | Self::Wide => phrase!("message.save_as_utf8", "save it as UTF-8"),
+            Self::Control { .. } => phrase!("message.remove_controls", "leave them out"),
+            Self::Transaction { .. } => phrase!("message.not_signed", "transactions of such chains are not signed"),
         }
     }
 }

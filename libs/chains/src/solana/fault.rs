@@ -3,10 +3,10 @@
 use super::message::TRANSACTION_MAX_BYTES;
 use crate::ChainError;
 use tally_domain::intent::BadIntent;
-use tally_domain::{DerivationPath, Reason};
+use tally_domain::{Coded, DerivationPath, Reason};
 
 /// The reason that a Solana transaction or message is rejected.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 #[non_exhaustive]
 pub enum BadSolana {
     /// The content is not the protobuf message that wraps the transaction with its signing paths, payees and mints.

@@ -4,6 +4,7 @@ use super::BadTron;
 use crate::ChainError;
 use crate::address::address_from_key;
 use crate::excerpt::excerpt;
+use tally_domain::phrase;
 
 /// The first byte of every address, on the test networks too.
 pub(super) const PREFIX: u8 = 0x41;
@@ -37,13 +38,14 @@ pub fn parse_address(text: &str) -> Result<[u8; 20], BadTron> {
 }
 
 /// The 21 bytes of an address in a protobuf message.
-pub(super) fn with_prefix(account: &Account) -> Vec<u8> {
+pub fn with_prefix(account: &Account) -> Vec<u8> {
     [&[PREFIX], account.as_slice()].concat()
 }
 
 /// Reads the address in the named field of a protobuf message.
 pub(super) fn read(field: &'static str, bytes: &[u8]) -> Result<Account, BadTron> {
-    without_prefix(bytes).ok_or(BadTron::Field { field, want: "an address of 21 bytes that begins with 0x41" })
+    without_prefix(bytes)
+        .ok_or(BadTron::Field { field, want: phrase!("tron.address", "an address of 21 bytes that begins with 0x41") })
 }
 
 fn without_prefix(bytes: &[u8]) -> Option<Account> {

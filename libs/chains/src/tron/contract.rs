@@ -4,7 +4,7 @@ use super::address::{self, Account, PREFIX};
 use super::opaque::{self, Opaque};
 use super::wire::{Delegate, Parsed, Transfer, Trigger, not_negative, positive};
 use super::{BadTron, types};
-use tally_domain::Edition;
+use tally_domain::{Edition, phrase};
 
 /// The selector of the TRC-20 function `transfer(address,uint256)`.
 pub(super) const TRANSFER_SELECTOR: [u8; 4] = [0xa9, 0x05, 0x9c, 0xbb];
@@ -74,11 +74,12 @@ fn loan(edition: Edition, tx: &Parsed) -> Result<Loan, BadTron> {
         return Err(BadTron::NotCanonical { message: tx.name.clone() });
     }
     if edition >= Edition::Four && is_delegation && balance < DELEGATION_MIN_SUN {
-        return Err(BadTron::Field { field: "balance", want: "at least 1000000 (1 TRX)" });
+        return Err(BadTron::Field { field: "balance", want: phrase!("tron.one_trx", "at least 1000000 (1 TRX)") });
     }
     Ok(Loan {
         method: if is_delegation { "delegate" } else { "undelegate" },
-        resource: resource_name(resource).ok_or(BadTron::Field { field: "resource", want: "BANDWIDTH or ENERGY" })?,
+        resource: resource_name(resource)
+            .ok_or(BadTron::Field { field: "resource", want: phrase!("tron.resource", "BANDWIDTH or ENERGY") })?,
         amount: positive("balance", balance)?,
         to: other_account("receiver_address", &receiver_address, &owner_address)?,
         lock_blocks: match (lock, not_negative("lock_period", lock_period)?) {
@@ -100,7 +101,10 @@ pub(super) fn resource_name(resource: i32) -> Option<&'static str> {
 /// Reads the address of a receiver. Tron refuses a transfer or delegation from an account to itself.
 fn other_account(field: &'static str, bytes: &[u8], owner: &[u8]) -> Result<Account, BadTron> {
     if bytes == owner {
-        return Err(BadTron::Field { field, want: "another account than `owner_address`" });
+        return Err(BadTron::Field {
+            field,
+            want: phrase!("tron.other_account", "another account than `owner_address`"),
+        });
     }
     address::read(field, bytes)
 }

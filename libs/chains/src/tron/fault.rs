@@ -1,9 +1,9 @@
 //! Why a Tron transaction is not signed.
 
-use tally_domain::{DerivationPath, Reason};
+use tally_domain::{Coded, DerivationPath, Phrase, Reason};
 
 /// The reason that a Tron transaction, or a file with one, is rejected.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 #[non_exhaustive]
 pub enum BadTron {
     /// The content is not the protobuf message `Transaction.raw`.
@@ -44,13 +44,13 @@ pub enum BadTron {
         /// The field's name in the protocol.
         field: &'static str,
         /// The valid values.
-        want: &'static str,
+        want: Phrase,
     },
     /// The input exceeds a limit.
     #[error("{what} has {bytes} bytes, but at most {max} fit")]
     TooLarge {
         /// The part that is too large.
-        what: &'static str,
+        what: Phrase,
         /// Its size.
         bytes: usize,
         /// The limit.

@@ -3,10 +3,12 @@
 //! A message is accepted only if encoding it again gives the same bytes. That refuses unknown, repeated and reordered
 //! fields, which another parser could read differently. The fields `auths`, `scripts`, `provider` and `ContractName` are
 //! left out on purpose: they have no use today, and could get one.
+#![allow(missing_docs, reason = "the names are those of Tron's protocol")]
 
 use super::address::{self, Account};
 use super::{BadTron, types};
 use prost::Message;
+use tally_domain::phrase;
 
 /// The largest `raw_data`. It has room for the code of a smart contract, and a transfer needs about 200 bytes.
 pub const RAW_DATA_MAX_BYTES: usize = 60 * 1024;
@@ -15,65 +17,65 @@ pub const RAW_DATA_MAX_BYTES: usize = 60 * 1024;
 pub const MEMO_MAX_BYTES: usize = 1024;
 
 /// The first bytes of every valid `raw_data`: the tag and the length of `ref_block_bytes`.
-pub(super) const RAW_DATA_START: [u8; 2] = [0x0a, 0x02];
+pub const RAW_DATA_START: [u8; 2] = [0x0a, 0x02];
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Transaction {
+pub struct Transaction {
     /// The encoded [`RawData`].
     #[prost(bytes = "vec", tag = "1")]
-    pub(super) raw_data: Vec<u8>,
+    pub raw_data: Vec<u8>,
     #[prost(bytes = "vec", repeated, tag = "2")]
-    pub(super) signature: Vec<Vec<u8>>,
+    pub signature: Vec<Vec<u8>>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct RawData {
+pub struct RawData {
     #[prost(bytes = "vec", tag = "1")]
-    pub(super) ref_block_bytes: Vec<u8>,
+    pub ref_block_bytes: Vec<u8>,
     /// Some libraries set it, and the chain ignores it.
     #[prost(int64, tag = "3")]
-    pub(super) ref_block_num: i64,
+    pub ref_block_num: i64,
     #[prost(bytes = "vec", tag = "4")]
-    pub(super) ref_block_hash: Vec<u8>,
+    pub ref_block_hash: Vec<u8>,
     #[prost(int64, tag = "8")]
-    pub(super) expiration: i64,
+    pub expiration: i64,
     /// The memo.
     #[prost(bytes = "vec", tag = "10")]
-    pub(super) data: Vec<u8>,
+    pub data: Vec<u8>,
     #[prost(message, repeated, tag = "11")]
-    pub(super) contract: Vec<Contract>,
+    pub contract: Vec<Contract>,
     #[prost(int64, tag = "14")]
-    pub(super) timestamp: i64,
+    pub timestamp: i64,
     #[prost(int64, tag = "18")]
-    pub(super) fee_limit: i64,
+    pub fee_limit: i64,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Contract {
+pub struct Contract {
     #[prost(int32, tag = "1")]
-    pub(super) kind: i32,
+    pub kind: i32,
     #[prost(message, optional, tag = "2")]
-    pub(super) parameter: Option<Any>,
+    pub parameter: Option<Any>,
     #[prost(int32, tag = "5")]
-    pub(super) permission_id: i32,
+    pub permission_id: i32,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Any {
+pub struct Any {
     #[prost(string, tag = "1")]
-    pub(super) type_url: String,
+    pub type_url: String,
     #[prost(bytes = "vec", tag = "2")]
-    pub(super) value: Vec<u8>,
+    pub value: Vec<u8>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Transfer {
+pub struct Transfer {
     #[prost(bytes = "vec", tag = "1")]
-    pub(super) owner_address: Vec<u8>,
+    pub owner_address: Vec<u8>,
     #[prost(bytes = "vec", tag = "2")]
-    pub(super) to_address: Vec<u8>,
+    pub to_address: Vec<u8>,
     #[prost(int64, tag = "3")]
-    pub(super) amount: i64,
+    pub amount: i64,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -89,47 +91,47 @@ pub(super) struct TransferAsset {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Trigger {
+pub struct Trigger {
     #[prost(bytes = "vec", tag = "1")]
-    pub(super) owner_address: Vec<u8>,
+    pub owner_address: Vec<u8>,
     #[prost(bytes = "vec", tag = "2")]
-    pub(super) contract_address: Vec<u8>,
+    pub contract_address: Vec<u8>,
     #[prost(int64, tag = "3")]
-    pub(super) call_value: i64,
+    pub call_value: i64,
     #[prost(bytes = "vec", tag = "4")]
-    pub(super) data: Vec<u8>,
+    pub data: Vec<u8>,
     #[prost(int64, tag = "5")]
-    pub(super) call_token_value: i64,
+    pub call_token_value: i64,
     #[prost(int64, tag = "6")]
-    pub(super) token_id: i64,
+    pub token_id: i64,
 }
 
 /// `DelegateResourceContract`. `UnDelegateResourceContract` has its first four fields.
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Delegate {
+pub struct Delegate {
     #[prost(bytes = "vec", tag = "1")]
-    pub(super) owner_address: Vec<u8>,
+    pub owner_address: Vec<u8>,
     #[prost(int32, tag = "2")]
-    pub(super) resource: i32,
+    pub resource: i32,
     #[prost(int64, tag = "3")]
-    pub(super) balance: i64,
+    pub balance: i64,
     #[prost(bytes = "vec", tag = "4")]
-    pub(super) receiver_address: Vec<u8>,
+    pub receiver_address: Vec<u8>,
     #[prost(bool, tag = "5")]
-    pub(super) lock: bool,
+    pub lock: bool,
     #[prost(int64, tag = "6")]
-    pub(super) lock_period: i64,
+    pub lock_period: i64,
 }
 
 /// `FreezeBalanceV2Contract` or `UnfreezeBalanceV2Contract`.
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Stake {
+pub struct Stake {
     #[prost(bytes = "vec", tag = "1")]
-    pub(super) owner_address: Vec<u8>,
+    pub owner_address: Vec<u8>,
     #[prost(int64, tag = "2")]
-    pub(super) balance: i64,
+    pub balance: i64,
     #[prost(int32, tag = "3")]
-    pub(super) resource: i32,
+    pub resource: i32,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -145,21 +147,25 @@ struct SecondField {
 }
 
 /// A `raw_data` whose common fields are valid.
-pub(super) struct Parsed {
-    pub(super) raw: RawData,
+pub struct Parsed {
+    pub raw: RawData,
     /// The name of its contract's type.
-    pub(super) name: String,
+    pub name: String,
     /// The contract's encoded message.
-    pub(super) value: Vec<u8>,
-    pub(super) permission_id: i32,
-    pub(super) expiration: u64,
-    pub(super) fee_limit: u64,
+    pub value: Vec<u8>,
+    pub permission_id: i32,
+    pub expiration: u64,
+    pub fee_limit: u64,
 }
 
 impl Parsed {
-    pub(super) fn new(content: &[u8]) -> Result<Self, BadTron> {
+    pub fn new(content: &[u8]) -> Result<Self, BadTron> {
         if content.len() > RAW_DATA_MAX_BYTES {
-            return Err(BadTron::TooLarge { what: "`raw_data`", bytes: content.len(), max: RAW_DATA_MAX_BYTES });
+            return Err(BadTron::TooLarge {
+                what: phrase!("tron.raw_data", "`raw_data`"),
+                bytes: content.len(),
+                max: RAW_DATA_MAX_BYTES,
+            });
         }
         let raw = RawData::decode(content).ok().filter(|raw| raw.ref_block_bytes.len() <= 2);
         let raw = raw.ok_or(BadTron::Unreadable)?;
@@ -173,7 +179,11 @@ impl Parsed {
             return Err(BadTron::ReferenceBlock);
         }
         if raw.data.len() > MEMO_MAX_BYTES {
-            return Err(BadTron::TooLarge { what: "the memo", bytes: raw.data.len(), max: MEMO_MAX_BYTES });
+            return Err(BadTron::TooLarge {
+                what: phrase!("tron.memo", "the memo"),
+                bytes: raw.data.len(),
+                max: MEMO_MAX_BYTES,
+            });
         }
         let Any { type_url, value } = parameter.clone().unwrap_or_default();
         Ok(Self {
@@ -193,7 +203,7 @@ impl Parsed {
     }
 
     /// The account that the contract acts for, or `None` if the type is unknown.
-    pub(super) fn owner(&self) -> Result<Option<Account>, BadTron> {
+    pub fn owner(&self) -> Result<Option<Account>, BadTron> {
         let owner = match self.name.as_str() {
             name if types::number(name).is_none() => return Ok(None),
             name if types::has_owner_second(name) => SecondField::decode(self.value.as_slice()).map(|one| one.bytes),
@@ -204,9 +214,12 @@ impl Parsed {
 }
 
 pub(super) fn positive(field: &'static str, number: i64) -> Result<u64, BadTron> {
-    u64::try_from(number).ok().filter(|number| *number > 0).ok_or(BadTron::Field { field, want: "greater than 0" })
+    u64::try_from(number)
+        .ok()
+        .filter(|number| *number > 0)
+        .ok_or(BadTron::Field { field, want: phrase!("tron.positive", "greater than 0") })
 }
 
 pub(super) fn not_negative(field: &'static str, number: i64) -> Result<u64, BadTron> {
-    u64::try_from(number).map_err(|_| BadTron::Field { field, want: "0 or more" })
+    u64::try_from(number).map_err(|_| BadTron::Field { field, want: phrase!("tron.not_negative", "0 or more") })
 }

@@ -5,6 +5,7 @@ use super::hash::{Scalar, scalar};
 use super::json::Json;
 use super::types::{Atom, MemberType, Types};
 use alloy_primitives::{Address, B256, U256, keccak256};
+use tally_domain::phrase;
 
 /// The name of the domain's type.
 pub(super) const TYPE_NAME: &str = "EIP712Domain";
@@ -103,7 +104,10 @@ fn check_declared_member<'a>(
     let known = MEMBERS.into_iter().find(|(_, _, member)| *member == name);
     let (want, atom, member) = known.ok_or_else(|| BadTypedData::Type {
         name: format!("types.{TYPE_NAME}.{name}"),
-        why: "a domain may have only name, version, chainId, verifyingContract and salt",
+        why: phrase!(
+            "typed.domain_member",
+            "a domain may have only name, version, chainId, verifyingContract and salt"
+        ),
     })?;
     match kind {
         MemberType::Atom(Atom::Uint(bits)) if member == "chainId" => Ok((given, Atom::Uint(*bits), member)),

@@ -1,9 +1,10 @@
 //! Why typed data is refused; each is the caller's fault. `path` says where, such as `message.to[0].wallet`.
 
 use crate::OtherDocument;
+use tally_domain::{Coded, Phrase, Text};
 
 /// The reason that typed data is rejected.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 #[non_exhaustive]
 pub enum BadTypedData {
     /// Invalid JSON, or a duplicate key in an object.
@@ -13,7 +14,7 @@ pub enum BadTypedData {
         message: String,
     },
     /// A different kind of document, which is signed another way or only contains the typed data.
-    #[error(transparent)]
+    #[error("{0}")]
     Other(OtherDocument),
     /// JSON of something else, perhaps the message alone.
     #[error(
@@ -35,9 +36,9 @@ pub enum BadTypedData {
         /// The value's path.
         path: String,
         /// The supplied value.
-        given: String,
+        given: Box<Text>,
         /// A description of the valid values.
-        want: String,
+        want: Box<Text>,
     },
     /// A required member is missing.
     #[error("`{path}` is missing")]
@@ -81,7 +82,7 @@ pub enum BadTypedData {
         /// Its name.
         name: String,
         /// The reason that it is invalid.
-        why: &'static str,
+        why: Phrase,
     },
     /// `primaryType` is `EIP712Domain`.
     #[error("primaryType must be a type of the message, not EIP712Domain")]
@@ -99,7 +100,7 @@ pub enum BadTypedData {
     #[error("more than {limit} {what}")]
     TooLarge {
         /// The quantity that exceeds the limit.
-        what: &'static str,
+        what: Phrase,
         /// The limit.
         limit: usize,
     },
@@ -112,7 +113,11 @@ impl BadTypedData {
     /// Truncates the content quoted in the error and replaces its control characters.
     pub(super) fn shortened(mut self) -> Self {
         match &mut self {
-            Self::Value { path, given, .. } | Self::Declared { path, given, .. } => {
+            Self::Value { path, given, .. } => {
+                shorten(path);
+                shorten(given.english.to_mut());
+            }
+            Self::Declared { path, given, .. } => {
                 shorten(path);
                 shorten(given);
             }

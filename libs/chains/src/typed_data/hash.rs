@@ -9,6 +9,7 @@ use super::{DISPLAY_MAX_BYTES, Fields, VALUES_MAX};
 use crate::address::parse_evm_address;
 use alloy_primitives::{Address, B256, I256, U256, hex, keccak256};
 use std::collections::BTreeMap;
+use tally_domain::{Text, coded, phrase};
 
 /// A scalar value: neither a struct nor an array.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -81,7 +82,7 @@ impl<'a> StructHasher<'a> {
     fn structure(&mut self, name: &'a str, value: &Json, path: &str) -> Result<B256, BadTypedData> {
         let members = self.types.members(name)?;
         let Json::Map(given) = value else {
-            return Err(invalid_value(&full_path(path), value, format!("an object of type {name}")));
+            return Err(invalid_value(&full_path(path), value, coded!("typed.struct", "an object of type {name}")));
         };
         let child_path = |member: &str| if path.is_empty() { member.to_owned() } else { format!("{path}.{member}") };
         let mut data = self.type_hash(name)?.to_vec();
@@ -115,9 +116,11 @@ impl<'a> StructHasher<'a> {
                 Ok(keccak256(data).0)
             }
             (MemberType::List(_, Some(length)), _) => {
-                Err(invalid_value(&full_path(&path), value, format!("a list of {length}")))
+                Err(invalid_value(&full_path(&path), value, coded!("typed.sized_list", "a list of {length}")))
             }
-            (MemberType::List(_, None), _) => Err(invalid_value(&full_path(&path), value, "a list")),
+            (MemberType::List(_, None), _) => {
+                Err(invalid_value(&full_path(&path), value, coded!("typed.list", "a list")))
+            }
         }
     }
 
@@ -125,10 +128,13 @@ impl<'a> StructHasher<'a> {
         let value_bytes = if self.call_data == Some(path.as_str()) { 0 } else { scalar.to_string().len() };
         self.display_bytes = self.display_bytes.saturating_add(path.len()).saturating_add(value_bytes);
         if self.fields.len() == VALUES_MAX {
-            return Err(BadTypedData::TooLarge { what: "values", limit: VALUES_MAX });
+            return Err(BadTypedData::TooLarge { what: phrase!("typed.values", "values"), limit: VALUES_MAX });
         }
         if self.display_bytes > DISPLAY_MAX_BYTES {
-            return Err(BadTypedData::TooLarge { what: "bytes of values with their paths", limit: DISPLAY_MAX_BYTES });
+            return Err(BadTypedData::TooLarge {
+                what: phrase!("typed.value_bytes", "bytes of values with their paths"),
+                limit: DISPLAY_MAX_BYTES,
+            });
         }
         self.fields.push((path, scalar));
         Ok(())
@@ -167,15 +173,21 @@ pub(super) fn scalar(atom: Atom, value: &Json, path: &str) -> Result<Scalar, Bad
 }
 
 /// The name of a type, and how one writes a value of it.
-fn expected_form(atom: Atom) -> String {
+fn expected_form(atom: Atom) -> Text {
     match atom {
-        Atom::Bool => "bool: true or false, without quotes".into(),
-        Atom::Address => "address: 0x and 40 hex digits, with the EIP-55 checksum if both cases are used".into(),
-        Atom::Text => "string: text in quotes".into(),
-        Atom::Bytes => "bytes: 0x and two hex digits for each byte, in quotes".into(),
-        Atom::FixedBytes(n) => format!("bytes{n}: 0x and {} hex digits, in quotes", 2 * n),
-        Atom::Uint(bits) => format!("uint{bits}: a non-negative whole number, with all of its digits and in quotes"),
-        Atom::Int(bits) => format!("int{bits}: a whole number, with all of its digits and in quotes"),
+        Atom::Bool => coded!("typed.bool", "bool: true or false, without quotes"),
+        Atom::Address => {
+            coded!("typed.address", "address: 0x and 40 hex digits, with the EIP-55 checksum if both cases are used")
+        }
+        Atom::Text => coded!("typed.string", "string: text in quotes"),
+        Atom::Bytes => coded!("typed.bytes", "bytes: 0x and two hex digits for each byte, in quotes"),
+        Atom::FixedBytes(n) => {
+            coded!("typed.fixed_bytes", "bytes{n}: 0x and {digits} hex digits, in quotes", digits = 2 * n)
+        }
+        Atom::Uint(bits) => {
+            coded!("typed.uint", "uint{bits}: a non-negative whole number, with all of its digits and in quotes")
+        }
+        Atom::Int(bits) => coded!("typed.int", "int{bits}: a whole number, with all of its digits and in quotes"),
     }
 }
 

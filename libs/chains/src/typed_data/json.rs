@@ -5,7 +5,7 @@ use super::fault::BadTypedData;
 use crate::json::{BIGINT, is_exact, number_texts};
 use serde::de::{Deserialize, Deserializer, Error as _, MapAccess, SeqAccess, Visitor};
 use std::collections::BTreeSet;
-use tally_domain::Edition;
+use tally_domain::{Coded, Edition, Text, coded};
 
 /// A JSON value.
 #[derive(Debug, Clone, PartialEq)]
@@ -55,44 +55,44 @@ impl Json {
     pub(super) fn into_map(self, path: &str) -> Result<Vec<(String, Self)>, BadTypedData> {
         match self {
             Self::Map(members) => Ok(members),
-            other => Err(invalid_value(path, &other, "an object")),
+            other => Err(invalid_value(path, &other, coded!("typed.object", "an object"))),
         }
     }
 
     pub(super) fn into_list(self, path: &str) -> Result<Vec<Self>, BadTypedData> {
         match self {
             Self::List(items) => Ok(items),
-            other => Err(invalid_value(path, &other, "a list")),
+            other => Err(invalid_value(path, &other, coded!("typed.list", "a list"))),
         }
     }
 
     pub(super) fn into_text(self, path: &str) -> Result<String, BadTypedData> {
         match self {
             Self::Text(text) => Ok(text),
-            other => Err(invalid_value(path, &other, "a string")),
+            other => Err(invalid_value(path, &other, coded!("typed.json_string", "a string"))),
         }
     }
 }
 
 /// Returns the error for a value of the wrong form.
-pub(super) fn invalid_value(path: &str, given: &Json, want: impl Into<String>) -> BadTypedData {
+pub(super) fn invalid_value(path: &str, given: &Json, want: Text) -> BadTypedData {
     let path = if path.is_empty() { "the document" } else { path }.into();
-    BadTypedData::Value { path, given: given.to_string(), want: want.into() }
+    BadTypedData::Value { path, given: Box::new(given.text()), want: Box::new(want) }
 }
 
 /// A short description for error messages.
-impl std::fmt::Display for Json {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+impl Coded for Json {
+    fn text(&self) -> Text {
         match self {
-            Self::Null => f.write_str("null"),
-            Self::Bool(b) => write!(f, "{b}"),
-            Self::Number(digits) => f.write_str(digits),
-            Self::Rounded => f.write_str("a number that JSON parsers may round"),
+            Self::Null => "null".into(),
+            Self::Bool(b) => b.to_string().into(),
+            Self::Number(digits) => digits.as_str().into(),
+            Self::Rounded => coded!("typed.rounded", "a number that JSON parsers may round"),
             // `read_json` keeps such a number like this.
-            Self::Map(members) if members.iter().any(|(key, _)| key == BIGINT) => Self::Rounded.fmt(f),
-            Self::Text(text) => write!(f, "\"{text}\""),
-            Self::List(items) => write!(f, "a list of {}", items.len()),
-            Self::Map(_) => f.write_str("an object"),
+            Self::Map(members) if members.iter().any(|(key, _)| key == BIGINT) => Self::Rounded.text(),
+            Self::Text(text) => format!("\"{text}\"").into(),
+            Self::List(items) => coded!("typed.sized_list", "a list of {length}", length = items.len()),
+            Self::Map(_) => coded!("typed.object", "an object"),
         }
     }
 }

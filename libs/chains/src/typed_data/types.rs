@@ -4,6 +4,7 @@ use super::domain;
 use super::fault::BadTypedData;
 use super::json::Json;
 use std::collections::{BTreeMap, BTreeSet};
+use tally_domain::{Phrase, phrase};
 
 /// Maximum number of types in a document, well above what a message needs. A dependency closure is computed for each
 /// type.
@@ -54,13 +55,16 @@ impl Types {
         let mut types = BTreeMap::new();
         for (name, members) in json.into_map("types")? {
             if !matches!(kind(&name), Some(MemberType::Struct(_))) {
-                return Err(BadTypedData::Type { name, why: "it is not a valid struct name" });
+                return Err(BadTypedData::Type {
+                    name,
+                    why: phrase!("typed.struct_name", "it is not a valid struct name"),
+                });
             }
             let members = self::members(&name, members)?;
             types.insert(name, members);
         }
         if types.len() > TYPES_MAX {
-            return Err(BadTypedData::TooLarge { what: "types", limit: TYPES_MAX });
+            return Err(BadTypedData::TooLarge { what: phrase!("typed.types", "types"), limit: TYPES_MAX });
         }
         Ok(Self(types))
     }
@@ -115,8 +119,10 @@ impl Types {
         let is_unambiguous = others.is_empty() && split(name).is_none_or(|before| !self.0.contains_key(&before));
         match std::iter::once(&name).chain(others).find(|name| name.contains(':')) {
             Some(colon_name) if !is_unambiguous => {
-                let why =
-                    "wallets hash a name with a colon inconsistently when other types are present; choose another name";
+                let why = phrase!(
+                    "typed.colon",
+                    "wallets hash a name with a colon inconsistently when other types are present; choose another name"
+                );
                 Err(BadTypedData::Type { name: (*colon_name).to_owned(), why })
             }
             _ => Ok(()),
@@ -156,7 +162,10 @@ fn members(parent_name: &str, json: Json) -> Result<Vec<Member>, BadTypedData> {
         let missing = |what: &str| BadTypedData::Missing { path: format!("{path}.{what}") };
         let (name, type_name) = (name.ok_or_else(|| missing("name"))?, type_name.ok_or_else(|| missing("type"))?);
         if !is_identifier(&name) || !names.insert(name.clone()) {
-            return Err(BadTypedData::Type { name, why: "the member name is invalid or duplicated" });
+            return Err(BadTypedData::Type {
+                name,
+                why: phrase!("typed.member_name", "the member name is invalid or duplicated"),
+            });
         }
         let Some(kind) = kind(&type_name) else {
             return Err(BadTypedData::Type { why: not_a_type(&type_name), name: type_name });
@@ -167,10 +176,12 @@ fn members(parent_name: &str, json: Json) -> Result<Vec<Member>, BadTypedData> {
 }
 
 /// Explains why `name` is not a valid type.
-fn not_a_type(name: &str) -> &'static str {
+fn not_a_type(name: &str) -> Phrase {
     match name.split_once('[').map_or(name, |(base, _)| base) {
-        "uint" | "int" => "wallets interpret it inconsistently; specify the bit width, as in uint256",
-        _ => "it is not an EIP-712 type",
+        "uint" | "int" => {
+            phrase!("typed.no_width", "wallets interpret it inconsistently; specify the bit width, as in uint256")
+        }
+        _ => phrase!("typed.unknown_type", "it is not an EIP-712 type"),
     }
 }
 

@@ -32,10 +32,6 @@ fn entity(name: &str) -> Fault {
     Fault::Entity { name: name.into() }
 }
 
-fn split_text(what: &'static str, within: &str) -> Fault {
-    Fault::SplitText { what, within: within.into() }
-}
-
 #[test]
 fn entities_are_refused_wherever_they_are_defined() {
     let doctype = |dtd: &str| with(V3, "<Document", &format!("{dtd}\n<Document"));
@@ -71,7 +67,8 @@ fn ambiguous_markup_is_rejected() {
         ("10<![CDATA[00.00]]>", "CDATA section"),
         ("<![CDATA[10]]><![CDATA[00.00]]>", "second CDATA section"),
     ] {
-        assert_eq!(fault(with(V3, "1000.00", to)), split_text(what, "InstdAmt"));
+        let Fault::SplitText { what: found, within } = fault(with(V3, "1000.00", to)) else { panic!("{to}") };
+        assert_eq!([found.as_str(), &within], [what, "InstdAmt"]);
     }
     assert_eq!(fault(with(V3, "1000.00", "1000.00<?x y?>")), Fault::Instruction);
     let styled = with(V3, "<Document", "<?xml-stylesheet href=\"x.xsl\"?>\n<Document");

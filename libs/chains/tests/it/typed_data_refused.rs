@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use tally_chains::{
     BadTypedData, ChainError, DISPLAY_MAX_BYTES, OtherDocument, VALUES_MAX, decode, decode_as, read_json,
 };
-use tally_domain::{Edition, PayloadKind, Reason, Scheme};
+use tally_domain::{Edition, PayloadKind, Reason, Scheme, phrase};
 
 fn refused(document: &Value) -> BadTypedData {
     match read("eip155:1", document) {
@@ -344,7 +344,13 @@ fn expanding_or_deeply_nested_documents_are_parsed_or_rejected_quickly() {
         message = json!({ names[i].clone(): message });
     }
     let why = refused(&document(&nested, message));
-    assert_eq!(why, BadTypedData::TooLarge { what: "bytes of values with their paths", limit: DISPLAY_MAX_BYTES });
+    assert_eq!(
+        why,
+        BadTypedData::TooLarge {
+            what: phrase!("typed.value_bytes", "bytes of values with their paths"),
+            limit: DISPLAY_MAX_BYTES
+        }
+    );
     let mut long = mail();
     long["domain"].as_object_mut().unwrap().insert(format!("\u{1b}{}", "x".repeat(50_000)), 1.into());
     let e = read("eip155:1", &long).unwrap_err().to_string();

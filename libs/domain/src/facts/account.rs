@@ -11,6 +11,7 @@ mod names;
 
 pub use iban::{BadIban, HiddenChar};
 
+use crate::base::coded_text::{Phrase, Text, phrase};
 use std::fmt;
 
 /// Shortest and longest IBAN: Norway has 15 characters, ISO 13616 allows 34.
@@ -93,7 +94,7 @@ impl Account {
     pub fn clearing_error(&self) -> Option<&'static str> {
         let (bank, _) = self.0.strip_prefix(NON_IBAN_PREFIX)?.split_once('/')?;
         let (system, member) = bank.split_once('+').map_or(bank, |(_, clearing)| clearing).split_once(':')?;
-        clearing::member(clearing::code(system), member).err()
+        clearing::member(clearing::code(system), member).err().map(Text::as_str)
     }
 
     /// The last four characters of the account number, which all names of one account share.
@@ -164,8 +165,8 @@ impl Agent {
     ///
     /// # Errors
     /// A description of the expected format, if the number does not match it.
-    pub fn normalized_clearing(system: Option<&str>, bic: Option<&Self>, member: &str) -> Result<Self, &'static str> {
-        const FORMAT_HINT: &str = "1 to 35 letters, digits and `-`";
+    pub fn normalized_clearing(system: Option<&str>, bic: Option<&Self>, member: &str) -> Result<Self, Phrase> {
+        const FORMAT_HINT: Phrase = phrase!("clearing.member", "1 to 35 letters, digits and `-`");
         let Some(system) = system.map(clearing::code) else {
             return match clearing::infer_system(bic.and_then(|bic| bic.0.get(4..6)), member) {
                 Some((system, member)) => Ok(Self(format!("{system}:{member}"))),

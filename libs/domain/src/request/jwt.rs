@@ -10,6 +10,7 @@ mod parse;
 
 pub use build::{signing_input, token};
 
+use crate::base::coded_text::{Coded, Phrase, phrase};
 use crate::base::digest::Digest;
 use crate::facts::JwtFacts;
 use crate::request::intent::decode_canonical;
@@ -40,17 +41,23 @@ const TIME_MAX_SECONDS: u64 = (1 << 53) - 1;
 const CHECKED_CLAIMS: [&str; 6] = ["iss", "aud", "sub", "iat", "exp", "jti"];
 
 /// Why a JWT is refused. The text never quotes the token, because errors are logged.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Coded)]
 #[error("{0}")]
-pub struct BadJwt(pub &'static str);
+pub struct BadJwt(pub Phrase);
 
-const BAD_ALGORITHM: BadJwt = BadJwt("`alg` must be ES256, RS256 or PS256");
-const BAD_TEXT: BadJwt =
-    BadJwt("`iss`, `sub`, `typ` and `kid` must be strings of 1 to 512 bytes without control characters");
-const BAD_AUDIENCE: BadJwt =
-    BadJwt("`aud` must be a string, or a list of 1 to 16 strings, each of 1 to 512 bytes without control characters");
-const BAD_TIMES: BadJwt =
-    BadJwt("`iat` and `exp` must be whole numbers of seconds since 1970, and `exp` must be later than `iat`");
+const BAD_ALGORITHM: BadJwt = BadJwt(phrase!("jwt.algorithm", "`alg` must be ES256, RS256 or PS256"));
+const BAD_TEXT: BadJwt = BadJwt(phrase!(
+    "jwt.text",
+    "`iss`, `sub`, `typ` and `kid` must be strings of 1 to 512 bytes without control characters"
+));
+const BAD_AUDIENCE: BadJwt = BadJwt(phrase!(
+    "jwt.audience",
+    "`aud` must be a string, or a list of 1 to 16 strings, each of 1 to 512 bytes without control characters"
+));
+const BAD_TIMES: BadJwt = BadJwt(phrase!(
+    "jwt.times",
+    "`iat` and `exp` must be whole numbers of seconds since 1970, and `exp` must be later than `iat`"
+));
 
 /// The description of a JWT that an intent contains.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -77,7 +84,8 @@ impl JwtContent {
     /// # Errors
     /// [`BadJwt`] for any other bytes, and for facts that no accepted token has.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadJwt> {
-        let malformed = BadJwt("the content must be a canonical JwtBody with a digest of 32 bytes");
+        let malformed =
+            BadJwt(phrase!("jwt.malformed", "the content must be a canonical JwtBody with a digest of 32 bytes"));
         let JwtBody {
             algorithm,
             r#type: token_type,
@@ -118,19 +126,30 @@ fn is_text(text: &str) -> bool {
 /// a claim would override the value that rules have seen.
 fn check_names(names: &[String]) -> Result<(), BadJwt> {
     if names.len() > OTHER_CLAIMS_MAX {
-        return Err(BadJwt("a token may have at most 64 claims besides `iss`, `aud`, `sub`, `iat`, `exp` and `jti`"));
+        return Err(BadJwt(phrase!(
+            "jwt.too_many_claims",
+            "a token may have at most 64 claims besides `iss`, `aud`, `sub`, `iat`, `exp` and `jti`"
+        )));
     }
     let mut seen = BTreeSet::from(CHECKED_CLAIMS.map(String::from));
     for name in names {
         if !(1..=NAME_MAX_BYTES).contains(&name.len()) || !name.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(BadJwt("a claim's name must be 1 to 128 ASCII characters, without spaces"));
+            return Err(BadJwt(phrase!(
+                "jwt.claim_name",
+                "a claim's name must be 1 to 128 ASCII characters, without spaces"
+            )));
         }
         if !seen.insert(name.to_ascii_lowercase()) {
-            return Err(BadJwt(
+            return Err(BadJwt(phrase!(
+                "jwt.claim_case",
                 "a claim's name must not differ only in letter case from another claim's, or from `iss`, `aud`, `sub`, \
-                 `iat`, `exp` or `jti`",
-            ));
+                 `iat`, `exp` or `jti`"
+            )));
         }
     }
-    if names.is_sorted() { Ok(()) } else { Err(BadJwt("the names of the other claims must be sorted")) }
+    if names.is_sorted() {
+        Ok(())
+    } else {
+        Err(BadJwt(phrase!("jwt.unsorted", "the names of the other claims must be sorted")))
+    }
 }

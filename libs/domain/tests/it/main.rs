@@ -10,6 +10,7 @@
 
 mod activation;
 mod boots;
+mod coded_texts;
 mod error_reference;
 mod exact_keys;
 mod freezes;

@@ -21,6 +21,10 @@ use tally_domain::{
 /// The prefix of a bank's proprietary codes.
 const PROPRIETARY: &str = "Prtry:";
 
+const CHAIN: Phrase = phrase!("literal.chain", "chain");
+const NUMBER: Phrase = phrase!("literal.number", "number");
+const BYTE_STRING: Phrase = phrase!("literal.byte_string", "byte string");
+
 /// A literal that a field is compared with.
 #[derive(Clone, Copy)]
 pub(super) enum Literal<'a> {
@@ -115,7 +119,7 @@ impl Definitions<'_> {
                 let known = "decoded chains are defined in assets.toml";
                 let unknown = require_known(self.assets.has_chain(text), "chain", known, Edition::One)?;
                 let non_canonical = by_name.filter(|chain| chain != text).map(|written| Problem::NonCanonical {
-                    what: phrase!("literal.chain", "chain"),
+                    what: CHAIN,
                     given: text.into(),
                     written,
                 });
@@ -159,15 +163,10 @@ impl Definitions<'_> {
                     .or_else(|| check_typed_value(text, alternatives))
             }
             Form::Chain => self.check_chain(text),
-            Form::Digits => {
-                check_canonical(text, phrase!("literal.number", "number"), canonical::digits(text), "decimal digits")
+            Form::Digits => check_canonical(text, NUMBER, canonical::digits(text), "decimal digits"),
+            Form::Salt | Form::Hex => {
+                check_canonical(text, BYTE_STRING, canonical::hex(text), "0x and two hex digits for each byte")
             }
-            Form::Salt | Form::Hex => check_canonical(
-                text,
-                phrase!("literal.byte_string", "byte string"),
-                canonical::hex(text),
-                "0x and two hex digits for each byte",
-            ),
             Form::Path { may_be_range } => paths::check_literal(text, may_be_range),
             Form::Bank => check_bank(text),
             Form::Banks => check_canonical(
@@ -195,12 +194,11 @@ impl Definitions<'_> {
     fn check_chain(&self, text: &str) -> Option<Finding> {
         let want = "a CAIP-2 chain such as `eip155:1`, or an empty string";
         let by_network = network_in(self.warnings.edition(), text).map(|network| network.chain().to_owned());
-        check_canonical(text, phrase!("literal.chain", "chain"), by_network.or_else(|| canonical::chain(text)), want)
-            .or_else(|| {
-                let known = text.is_empty() || self.assets.has_chain(text);
-                let why = phrase!("typo.chain", "assets.toml does not name this chain");
-                (!known).then(|| Finding::warning(text, Problem::PossibleTypo { given: text.into(), why }))
-            })
+        check_canonical(text, CHAIN, by_network.or_else(|| canonical::chain(text)), want).or_else(|| {
+            let known = text.is_empty() || self.assets.has_chain(text);
+            let why = phrase!("typo.chain", "assets.toml does not name this chain");
+            (!known).then(|| Finding::warning(text, Problem::PossibleTypo { given: text.into(), why }))
+        })
     }
 
     /// Refuses a method that belongs to another action: rules see movements under `sign`, and allowances under

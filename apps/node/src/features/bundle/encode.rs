@@ -54,6 +54,6 @@ pub(super) fn change_to_proto(change: &Change) -> v1::Change {
         Direction::Restrictive => "tighter",
         Direction::Permissive => "looser",
     };
-    let Change { file, item, description: words, .. } = change.clone();
-    v1::Change { direction: direction.into(), file, item, words }
+    let Change { file, item, description, .. } = change.clone();
+    v1::Change { direction: direction.into(), file, item, words: description.into() }
 }

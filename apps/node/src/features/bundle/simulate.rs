@@ -251,26 +251,20 @@ fn add_rules(out: &mut v1::Judgement, evaluation: &Evaluation) {
             let near = denied.near_misses.iter();
             out.near_misses =
                 near.map(|n| v1::NearMiss { rule: n.rule.clone(), condition: n.condition.clone() }).collect();
-            out.errors.splice(..0, denied.errors.iter().filter(|_| !denied.is_builtin_check()).cloned());
+            out.errors
+                .splice(..0, denied.errors.iter().filter(|_| !denied.is_builtin_check()).map(ToString::to_string));
         }
     }
 }
 
 /// The denial details that every caller may see: errors in the request's own content, or that no rule matches it.
 fn public_details(denied: &Denial) -> Vec<String> {
-    let Denial {
-        reason, action, forbidden_by, near_misses, errors, why_opaque, why_not_text: no_text, payment, ..
-    } = denied;
-    let has_no_cause = forbidden_by.is_empty() && near_misses.is_empty() && errors.is_empty();
-    let unpermitted = has_no_cause && *reason == Reason::PolicyDenied;
-    let no_rule = unpermitted.then(|| NO_RULE.to_owned());
-    let action = action.iter().filter(|_| unpermitted).map(|action| format!("action: {action}"));
-    let builtin_errors = errors.iter().filter(|_| denied.is_builtin_check());
-    let payment = payment.iter().map(|payment| format!("payment {payment}"));
-    let attestation = denied.attestation.iter().map(ToString::to_string);
-    let content_errors = why_opaque.iter().chain(no_text).chain(builtin_errors).cloned();
-    let hints = denied.hints.iter().map(|hint| format!("hint: {hint}"));
-    attestation.chain(content_errors).chain(payment).chain(hints).chain(no_rule).chain(action).collect()
+    let mut details: Vec<_> = denied.content_faults().into_iter().map(String::from).collect();
+    if denied.matches_no_rule() {
+        details.push(NO_RULE.into());
+        details.extend(denied.action.iter().map(|action| format!("action: {action}")));
+    }
+    details
 }
 
 /// Missing approvals: one text for each rule by which the request could be permitted.

@@ -3,7 +3,7 @@
 use super::{V3, V11, facts, fault, with};
 use tally_chains::decode_as;
 use tally_chains::iso20022::Fault;
-use tally_domain::account::BadIban;
+use tally_domain::account::{BadIban, HiddenChar};
 use tally_domain::facts::Facts;
 use tally_domain::{Edition, PayloadKind, Scheme};
 
@@ -75,8 +75,8 @@ fn ibans_are_checked_against_the_registry_with_specific_errors() {
     let short = "DE3320000000008765432";
     assert_eq!(why(short), BadIban::Length { country: "DE".into(), expected: 22, actual: 21 });
     assert!(matches!(why("US64SVBKUS6S3300958879"), BadIban::Country { .. }));
-    assert_eq!(why("\u{202a}NL91ABNA0417164300\u{202c}"), BadIban::HiddenChar('\u{202a}'));
-    assert_eq!(why("NL91\u{a0}ABNA\u{a0}0417\u{a0}1643\u{a0}00"), BadIban::HiddenChar('\u{a0}'));
+    assert_eq!(why("\u{202a}NL91ABNA0417164300\u{202c}"), BadIban::HiddenChar(HiddenChar('\u{202a}')));
+    assert_eq!(why("NL91\u{a0}ABNA\u{a0}0417\u{a0}1643\u{a0}00"), BadIban::HiddenChar(HiddenChar('\u{a0}')));
     let message = fault(&with(V3, "NL91ABNA0417164300", "\u{202a}NL91ABNA0417164300")).to_string();
     assert!(message.contains("there is an invisible character (U+202A) in the IBAN"), "{message}");
     assert!(

@@ -6,6 +6,7 @@ use bitcoin::{Amount, Psbt, ScriptBuf, Witness, transaction};
 use tally_chains::bitcoin::{AddressType, ForeignCoin, PSBT_MAX_BYTES, PsbtFault as F};
 use tally_domain::Reason::{self, *};
 use tally_domain::facts::{Facts, SpendTerms};
+use tally_domain::phrase;
 
 fn two_coins() -> (Owner, Psbt) {
     let owner = Owner::of(AddressType::P2wpkh);
@@ -81,7 +82,13 @@ fn unrelayable_transactions_are_rejected_in_both_psbt_versions() {
     refused(|p| add_output(p, FEE + 1, vendor()), F::Overspent, TxUnparseable);
     refused(|p| add_output(p, u64::MAX, vendor()), F::Amount, TxUnparseable);
     refused(|p| (p.unsigned_tx.output, p.outputs) = Default::default(), F::Empty, TxUnparseable);
-    let too_heavy = F::TooHeavy { virtual_bytes: 100_046, max: 100_000, what: "a transaction", inputs: 2, fit: 1 };
+    let too_heavy = F::TooHeavy {
+        virtual_bytes: 100_046,
+        max: 100_000,
+        what: phrase!("psbt.transaction", "a transaction"),
+        inputs: 2,
+        fit: 1,
+    };
     refused(|p| add_output(p, 0, [vec![0x6a], vec![0; 99_800]].concat().into()), too_heavy, Oversized);
 }
 

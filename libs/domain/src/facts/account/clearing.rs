@@ -3,6 +3,7 @@
 //! As in ISO 20022 (`MmbId`), a "member" is a bank's number in a clearing system.
 
 use super::names::normalize;
+use crate::base::coded_text::{Phrase, phrase};
 
 /// A clearing system whose numbers all have the same form.
 pub(super) struct ClearingSystem {
@@ -17,28 +18,28 @@ pub(super) struct ClearingSystem {
     /// Longest account number at a bank of the system.
     pub(super) account_max_len: usize,
     /// A description of the format, for error messages.
-    format_hint: &'static str,
+    format_hint: Phrase,
 }
 
 #[rustfmt::skip]
 pub(super) const SYSTEMS: [ClearingSystem; 15] = [
-    ClearingSystem { code: "ATBLZ", prefix: "AT", length: 5, zero_padded: false, account_max_len: 11, format_hint: "an Austrian bank code has 5 digits, such as `19043`" },
-    ClearingSystem { code: "AUBSB", prefix: "AU", length: 6, zero_padded: true, account_max_len: 9, format_hint: "an Australian BSB has 6 digits, such as `062000`" },
-    ClearingSystem { code: "CACPA", prefix: "CC", length: 9, zero_padded: false, account_max_len: 12, format_hint: "a Canadian routing number has 9 digits: 0, 3 of the institution and 5 of the branch, such as `000300123`; \
-         or it is written as on cheques, `00123-003`" },
-    ClearingSystem { code: "CHBCC", prefix: "SW", length: 5, zero_padded: false, account_max_len: 12, format_hint: "a Swiss bank's number has 3 to 5 digits, such as `00762`" },
-    ClearingSystem { code: "CHSIC", prefix: "SW", length: 6, zero_padded: true, account_max_len: 12, format_hint: "a SIC number has 6 digits, such as `001008`" },
-    ClearingSystem { code: "DEBLZ", prefix: "BL", length: 8, zero_padded: false, account_max_len: 10, format_hint: "a German bank code has 8 digits, such as `37040044`" },
-    ClearingSystem { code: "GBDSC", prefix: "SC", length: 6, zero_padded: true, account_max_len: 8, format_hint: "a British sort code has 6 digits, such as `601613`" },
-    ClearingSystem { code: "IENCC", prefix: "IE", length: 6, zero_padded: false, account_max_len: 8, format_hint: "an Irish sort code has 6 digits, such as `931152`" },
-    ClearingSystem { code: "INFSC", prefix: "IN", length: 11, zero_padded: false, account_max_len: 18, format_hint: "an Indian IFSC has 4 letters, 0, and 6 letters or digits, such as `HDFC0000123`" },
-    ClearingSystem { code: "NZNCC", prefix: "NZ", length: 6, zero_padded: true, account_max_len: 10, format_hint: "a New Zealand bank and branch have 6 digits, such as `010102`" },
-    ClearingSystem { code: "PLKNR", prefix: "PL", length: 8, zero_padded: false, account_max_len: 16, format_hint: "a Polish bank code has 8 digits, such as `10901014`" },
-    ClearingSystem { code: "SESBA", prefix: "SE", length: 4, zero_padded: false, account_max_len: 10, format_hint: "a Swedish clearing number has 4 digits, such as `5839`; one that begins with 8 may have its check digit, \
-         such as `8327-9`" },
-    ClearingSystem { code: "USABA", prefix: "FW", length: 9, zero_padded: true, account_max_len: 17, format_hint: "an American routing number (ABA) has 9 digits, such as `021000021`" },
-    ClearingSystem { code: "USPID", prefix: "CP", length: 4, zero_padded: true, account_max_len: 17, format_hint: "a CHIPS participant number has 4 digits, such as `0002`" },
-    ClearingSystem { code: "ZANCC", prefix: "ZA", length: 6, zero_padded: true, account_max_len: 13, format_hint: "a South African branch code has 6 digits, such as `051001`" },
+    ClearingSystem { code: "ATBLZ", prefix: "AT", length: 5, zero_padded: false, account_max_len: 11, format_hint: phrase!("clearing.ATBLZ", "an Austrian bank code has 5 digits, such as `19043`") },
+    ClearingSystem { code: "AUBSB", prefix: "AU", length: 6, zero_padded: true, account_max_len: 9, format_hint: phrase!("clearing.AUBSB", "an Australian BSB has 6 digits, such as `062000`") },
+    ClearingSystem { code: "CACPA", prefix: "CC", length: 9, zero_padded: false, account_max_len: 12, format_hint: phrase!("clearing.CACPA", "a Canadian routing number has 9 digits: 0, 3 of the institution and 5 of the branch, such as `000300123`; \
+         or it is written as on cheques, `00123-003`") },
+    ClearingSystem { code: "CHBCC", prefix: "SW", length: 5, zero_padded: false, account_max_len: 12, format_hint: phrase!("clearing.CHBCC", "a Swiss bank's number has 3 to 5 digits, such as `00762`") },
+    ClearingSystem { code: "CHSIC", prefix: "SW", length: 6, zero_padded: true, account_max_len: 12, format_hint: phrase!("clearing.CHSIC", "a SIC number has 6 digits, such as `001008`") },
+    ClearingSystem { code: "DEBLZ", prefix: "BL", length: 8, zero_padded: false, account_max_len: 10, format_hint: phrase!("clearing.DEBLZ", "a German bank code has 8 digits, such as `37040044`") },
+    ClearingSystem { code: "GBDSC", prefix: "SC", length: 6, zero_padded: true, account_max_len: 8, format_hint: phrase!("clearing.GBDSC", "a British sort code has 6 digits, such as `601613`") },
+    ClearingSystem { code: "IENCC", prefix: "IE", length: 6, zero_padded: false, account_max_len: 8, format_hint: phrase!("clearing.IENCC", "an Irish sort code has 6 digits, such as `931152`") },
+    ClearingSystem { code: "INFSC", prefix: "IN", length: 11, zero_padded: false, account_max_len: 18, format_hint: phrase!("clearing.INFSC", "an Indian IFSC has 4 letters, 0, and 6 letters or digits, such as `HDFC0000123`") },
+    ClearingSystem { code: "NZNCC", prefix: "NZ", length: 6, zero_padded: true, account_max_len: 10, format_hint: phrase!("clearing.NZNCC", "a New Zealand bank and branch have 6 digits, such as `010102`") },
+    ClearingSystem { code: "PLKNR", prefix: "PL", length: 8, zero_padded: false, account_max_len: 16, format_hint: phrase!("clearing.PLKNR", "a Polish bank code has 8 digits, such as `10901014`") },
+    ClearingSystem { code: "SESBA", prefix: "SE", length: 4, zero_padded: false, account_max_len: 10, format_hint: phrase!("clearing.SESBA", "a Swedish clearing number has 4 digits, such as `5839`; one that begins with 8 may have its check digit, \
+         such as `8327-9`") },
+    ClearingSystem { code: "USABA", prefix: "FW", length: 9, zero_padded: true, account_max_len: 17, format_hint: phrase!("clearing.USABA", "an American routing number (ABA) has 9 digits, such as `021000021`") },
+    ClearingSystem { code: "USPID", prefix: "CP", length: 4, zero_padded: true, account_max_len: 17, format_hint: phrase!("clearing.USPID", "a CHIPS participant number has 4 digits, such as `0002`") },
+    ClearingSystem { code: "ZANCC", prefix: "ZA", length: 6, zero_padded: true, account_max_len: 13, format_hint: phrase!("clearing.ZANCC", "a South African branch code has 6 digits, such as `051001`") },
 ];
 
 /// Prefixes in MT messages for systems whose numbers are not checked.
@@ -74,7 +75,7 @@ pub(super) fn code(input: &str) -> &str {
 }
 
 /// Normalizes a clearing number: removes the prefix and separators, and restores missing leading zeros.
-pub(super) fn member(code: &str, input: &str) -> Result<String, &'static str> {
+pub(super) fn member(code: &str, input: &str) -> Result<String, Phrase> {
     let number = normalize(input);
     let Some(system) = system(code) else {
         let prefix = OTHER_PREFIXES.into_iter().find(|(other, _)| *other == code).map_or(code, |(_, prefix)| prefix);

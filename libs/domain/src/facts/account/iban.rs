@@ -1,5 +1,6 @@
 //! IBANs as ISO 13616 and its registry define them: each country's length and structure, and the check digits.
 
+use crate::base::coded_text::{Coded, Phrase, Text, coded, phrase};
 use std::fmt;
 
 /// Structure of each country's BBAN, the part after the two check digits, from the IBAN registry (SWIFT, release 103):
@@ -23,11 +24,11 @@ const BBANS: [(&str, &str); 89] = [
 ];
 
 /// Why a text is not an IBAN.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 pub enum BadIban {
     /// It has an invisible character, or an unusual space.
-    #[error("there is {} in the IBAN; remove it", HiddenChar(*.0))]
-    HiddenChar(char),
+    #[error("there is {0} in the IBAN; remove it")]
+    HiddenChar(HiddenChar),
     /// It has separators, as in print.
     #[error("there are spaces or other separators in the IBAN; remove them")]
     Separators,
@@ -61,7 +62,7 @@ pub enum BadIban {
         /// Position of the character, from 1.
         at: usize,
         /// The kind of character that belongs there.
-        expected: &'static str,
+        expected: Phrase,
         /// The character that is there.
         given: char,
     },
@@ -96,19 +97,25 @@ impl HiddenChar {
 
 impl fmt::Display for HiddenChar {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text())
+    }
+}
+
+impl Coded for HiddenChar {
+    fn text(&self) -> Text {
         let description = match self.0 {
-            '\u{a0}' | '\u{202f}' => "a no-break space",
-            _ if self.is_space() => "an unusual space",
-            _ => "an invisible character",
+            '\u{a0}' | '\u{202f}' => phrase!("character.no_break_space", "a no-break space"),
+            _ if self.is_space() => phrase!("character.unusual_space", "an unusual space"),
+            _ => phrase!("character.invisible", "an invisible character"),
         };
-        write!(f, "{description} (U+{:04X})", u32::from(self.0))
+        coded!("character.hidden", "{description} (U+{number:04X})", number = u32::from(self.0))
     }
 }
 
 /// Checks an IBAN against the registry.
 pub(super) fn check(text: &str) -> Result<(), BadIban> {
-    if let Some(HiddenChar(c)) = HiddenChar::first(text) {
-        return Err(BadIban::HiddenChar(c));
+    if let Some(character) = HiddenChar::first(text) {
+        return Err(BadIban::HiddenChar(character));
     }
     if text.contains(|c: char| c.is_whitespace() || matches!(c, '-' | '.' | '/')) {
         return Err(BadIban::Separators);
@@ -181,11 +188,11 @@ impl BbanCharClass {
         }
     }
 
-    fn name(self) -> &'static str {
+    fn name(self) -> Phrase {
         match self {
-            Self::Digit => "a digit",
-            Self::Capital => "a letter",
-            Self::Either => "a digit or a letter",
+            Self::Digit => phrase!("character.digit", "a digit"),
+            Self::Capital => phrase!("character.letter", "a letter"),
+            Self::Either => phrase!("character.digit_or_letter", "a digit or a letter"),
         }
     }
 }

@@ -3,6 +3,7 @@
 use super::json::{self, Json};
 use super::parse::TOO_LONG;
 use super::{BAD_TIMES, BadJwt, SIGNING_INPUT_MAX_BYTES};
+use crate::base::coded_text::phrase;
 use crate::base::secret::SecretBytes;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use zeroize::Zeroizing;
@@ -24,7 +25,10 @@ pub fn signing_input(
     }
     let given = json::object(claims.as_bytes())?;
     if given.contains_key("exp") {
-        return Err(BadJwt("the claims must not contain `exp`; give the token's lifetime instead"));
+        return Err(BadJwt(phrase!(
+            "jwt.expiry_given",
+            "the claims must not contain `exp`; give the token's lifetime instead"
+        )));
     }
     // The caller's text is copied and not encoded again, which would round large numbers.
     let mut payload = Zeroizing::new(compact.strip_suffix('}').unwrap_or_default().to_owned());

@@ -2,6 +2,7 @@
 //! the first and another the last.
 
 use super::BadJwt;
+use crate::base::coded_text::phrase;
 use serde::de::{self, Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -25,8 +26,12 @@ pub(super) fn object(text: &[u8]) -> Result<Members, BadJwt> {
     match serde_json::from_slice(text) {
         Ok(Json::Object(members)) => Ok(members),
         // The visitor accepts every type, so a duplicate is the only error about the data.
-        Err(error) if error.is_data() => Err(BadJwt("a JSON object must not have two members with the same name")),
-        Ok(_) | Err(_) => Err(BadJwt("the header and the claims must each be one JSON object in UTF-8")),
+        Err(error) if error.is_data() => {
+            Err(BadJwt(phrase!("jwt.duplicate_member", "a JSON object must not have two members with the same name")))
+        }
+        Ok(_) | Err(_) => {
+            Err(BadJwt(phrase!("jwt.not_json", "the header and the claims must each be one JSON object in UTF-8")))
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::json::{self, Json, Members};
 use super::{BAD_ALGORITHM, BAD_AUDIENCE, BAD_TEXT, BAD_TIMES, BadJwt, JwtContent, SIGNING_INPUT_MAX_BYTES, is_text};
+use crate::base::coded_text::phrase;
 use crate::base::digest::Digest;
 use crate::facts::JwtFacts;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
@@ -10,9 +11,12 @@ use zeroize::Zeroizing;
 /// Shortest `jti`: 128 bits in Base64url. An auditor who guesses the `jti` can rebuild the token from the log.
 const ID_MIN_BYTES: usize = 22;
 
-pub(super) const TOO_LONG: BadJwt = BadJwt("the header and the claims must have at most 16384 bytes in Base64url");
-const BAD_ENCODING: BadJwt =
-    BadJwt("the signing input must be a header and claims in Base64url without padding, separated by one dot");
+pub(super) const TOO_LONG: BadJwt =
+    BadJwt(phrase!("jwt.too_long", "the header and the claims must have at most 16384 bytes in Base64url"));
+const BAD_ENCODING: BadJwt = BadJwt(phrase!(
+    "jwt.encoding",
+    "the signing input must be a header and claims in Base64url without padding, separated by one dot"
+));
 
 impl JwtContent {
     /// Returns the content that describes this signing input.
@@ -31,10 +35,13 @@ impl JwtContent {
         // Other parameters change how a verifier finds the key (`jwk`, `jku`, `x5u`) or reads the claims (`b64`,
         // `crit`, `cty`, `zip`).
         if !header.is_empty() {
-            return Err(BadJwt("the header may have only `alg`, `typ` and `kid`"));
+            return Err(BadJwt(phrase!("jwt.header", "the header may have only `alg`, `typ` and `kid`")));
         }
         if !matches!(claims.remove("jti"), Some(Json::Text(id)) if id.len() >= ID_MIN_BYTES) {
-            return Err(BadJwt("`jti` must be a string of at least 22 characters that holds 128 random bits"));
+            return Err(BadJwt(phrase!(
+                "jwt.id",
+                "`jti` must be a string of at least 22 characters that holds 128 random bits"
+            )));
         }
         let (issuer, subject) = (optional_text(&mut claims, "iss")?, optional_text(&mut claims, "sub")?);
         let audiences = audiences(claims.remove("aud")).ok_or(BAD_AUDIENCE)?;

@@ -1,6 +1,7 @@
 //! The error that a caller receives: a reason, a typed cause for programs, and human-readable details.
 
 use super::Reason;
+use crate::base::coded_text::Text;
 use crate::base::freeze_name::{FreezeName, Scope};
 use crate::base::ids::{ApproverName, LimitId};
 use std::collections::BTreeMap;
@@ -17,6 +18,8 @@ pub struct Refusal {
     /// Human-readable details such as `rule`, `condition`, `node`, `ours` and `theirs`. Code displays them and never
     /// acts on them.
     pub metadata: BTreeMap<String, String>,
+    /// The entry `detail` with its code and values. It is neither sent nor stored.
+    pub coded_detail: Option<Box<Text>>,
 }
 
 /// The details of an error that control retries and delays. On the wire they are metadata entries.
@@ -46,7 +49,7 @@ impl Refusal {
 
     /// Creates an error without details.
     pub fn new(reason: Reason) -> Self {
-        Self { reason, cause: None, metadata: BTreeMap::new() }
+        Self { reason, cause: None, metadata: BTreeMap::new(), coded_detail: None }
     }
 
     /// `MALFORMED`, with the field that is at fault.
@@ -88,6 +91,20 @@ impl Refusal {
     #[must_use]
     pub fn with_cause(self, cause: Cause) -> Self {
         Self { cause: Some(Box::new(cause)), ..self }
+    }
+
+    /// Adds the entry `detail`, and keeps its code.
+    #[must_use]
+    pub fn with_detail(self, detail: Text) -> Self {
+        let refusal = self.with("detail", detail.as_str());
+        Self { coded_detail: Some(Box::new(detail)), ..refusal }
+    }
+
+    /// The entry `detail`, with its code if it has one.
+    pub fn detail(&self) -> Option<Text> {
+        let english = self.metadata.get("detail")?.as_str();
+        let coded = self.coded_detail.as_deref().filter(|text| text.as_str() == english);
+        Some(coded.cloned().unwrap_or_else(|| english.into()))
     }
 
     /// The limit that does not allow the request.
@@ -149,7 +166,7 @@ impl Refusal {
             Reason::Voters => voter().or_else(too_few),
             _ => too_few(),
         };
-        Self { reason, cause: cause.map(Box::new), metadata }
+        Self { reason, cause: cause.map(Box::new), metadata, coded_detail: None }
     }
 }
 
