@@ -58,9 +58,9 @@ fn console_reads_and_translates_every_line_of_an_approval_text() {
 }
 
 #[test]
-fn console_translates_every_description_of_a_policy_change() {
+fn console_translates_every_coded_message() {
     let repository = tally_checkout::root();
-    run_ok(Command::new("node").arg(stock::console().join("test/change-texts.mjs")).arg(repository));
+    run_ok(Command::new("node").arg(stock::console().join("test/coded-texts.mjs")).arg(repository));
 }
 
 #[test]

@@ -8,9 +8,9 @@ var ApiError = class extends Error {
 };
 var clockOffsetMs = 0;
 var now = () => Date.now() + clockOffsetMs;
-async function call(name, body = {}, idle = false) {
+async function call(name2, body = {}, idle = false) {
   const headers = { "content-type": "application/json", ...idle ? { "tally-idle": "1" } : {} };
-  const response = await fetch(`/api/${name}`, { method: "POST", headers, body: JSON.stringify(body) }).catch(
+  const response = await fetch(`/api/${name2}`, { method: "POST", headers, body: JSON.stringify(body) }).catch(
     () => null
   );
   if (!response) throw new ApiError({ reason: "NO_ANSWER", sentence: "", facts: {} });
@@ -25,9 +25,9 @@ async function fetchNodeInfo(idle = false) {
   clockOffsetMs = response.time - Date.now();
   return response;
 }
-async function callWhenIndexed(name, body, onProgress) {
+async function callWhenIndexed(name2, body, onProgress) {
   for (; ; ) {
-    const response = await call(name, body);
+    const response = await call(name2, body);
     if (response.behind === 0) return response;
     onProgress(response.behind);
   }
@@ -1119,6 +1119,10 @@ var errors = {
   PARTICIPANTS: ["Too few nodes are reachable for this operation.", "可连接的节点不足，无法执行此操作。"],
   NOT_A_SIGNER: ["This node is a witness, and holds no key shares.", "本节点是见证节点，不持有密钥分片。"],
   OVERLOADED: ["The node is busy. Try again in a moment.", "节点繁忙，请稍后重试。"],
+  HELPER_UNAVAILABLE: [
+    "A helper process of the node does not respond, and the node is restarting it. Try again, or use another node.",
+    "节点的辅助进程没有响应，节点正在重启它。请重试，或改用其他节点。"
+  ],
   CONTENTION: [
     "Another attempt at this request, or another request under the same limit, came first. Try again.",
     "该请求的另一次尝试或同一限额下的其他请求抢先执行。请重试。"
@@ -1561,6 +1565,9 @@ var operations = {
   "finding sink": ["Events are not reaching an event sink", "事件无法送达接收端"],
   "finding backup": ["A backup is missing or faulty", "备份缺失或有故障"],
   "finding drill": ["A recovery drill has failed or is due", "恢复演练失败或即将到期"],
+  "finding helper_down": ["A helper process of the node is not running", "节点的辅助进程未运行"],
+  "finding unconfined": ["A child process of the node is not fully confined", "节点的子进程未被完全隔离"],
+  "finding tpm_quote": ["A node started without its TPM quote", "节点启动时未取得 TPM 度量证明"],
   "finding old_edition": ["The policy uses an older edition with known defects", "策略使用的旧版格式存在已知缺陷"],
   "finding legacy_engine": ["The legacy ECDSA engine has known defects", "旧版 ECDSA 引擎存在已知缺陷"],
   "finding other": ["Something else needs attention", "有其他问题需要处理"],
@@ -1683,6 +1690,18 @@ var operations = {
   "remedy drill": [
     "Run tally recovery drill with the custodians of the recovery key.",
     "请与恢复密钥的保管人一起运行 tally recovery drill。"
+  ],
+  "remedy helper_down": [
+    "See the node's log, and check that tally-helper is installed.",
+    "请查看节点日志，并确认已安装 tally-helper。"
+  ],
+  "remedy unconfined": [
+    "Run the node on a system that permits Landlock and seccomp.",
+    "请在允许使用 Landlock 和 seccomp 的系统上运行节点。"
+  ],
+  "remedy tpm_quote": [
+    "Run tally node status for the cause, remove it, and restart the node.",
+    "请运行 tally node status 查看原因，排除后重启该节点。"
   ],
   "remedy old_edition": [
     "Update every node, then have the admins set the newest edition in bundle.toml.",
@@ -2647,9 +2666,9 @@ function formatApiError({ reason, sentence: sentence2, facts: facts4 }) {
     return [t("vetoNotFinal"), nodes2].filter(Boolean).join(" · ");
   }
   const details2 = Object.entries(facts4).map(
-    ([name, value]) => name === "detail" ? value : `${tryTranslate(`fact ${name}`) ?? name}: ${value}`
+    ([name2, value]) => name2 === "detail" ? value : `${tryTranslate(`fact ${name2}`) ?? name2}: ${value}`
   );
-  const message = tryTranslate(reason, sentence2) ?? `${sentence2} (${reason})`;
+  const message = tryTranslate(facts4.exact_reason ?? "") ?? tryTranslate(reason, sentence2) ?? `${sentence2} (${reason})`;
   return [message, ...details2].join(" · ");
 }
 function formatError(error) {
@@ -2668,16 +2687,16 @@ function fill(element, ...children) {
 }
 function h(tag, attributes, ...children) {
   const element = document.createElement(tag);
-  for (const [name, value] of Object.entries(
+  for (const [name2, value] of Object.entries(
     typeof attributes === "string" ? attributes && { class: attributes } : attributes
   )) {
-    element.setAttribute(name, value);
+    element.setAttribute(name2, value);
   }
   return fill(element, ...children);
 }
 function svg(tag, attributes, ...children) {
   const element = document.createElementNS("http://www.w3.org/2000/svg", tag);
-  for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, String(value));
+  for (const [name2, value] of Object.entries(attributes)) element.setAttribute(name2, String(value));
   return fill(element, ...children);
 }
 var userText = (text) => h("bdi", "", text);
@@ -2692,7 +2711,7 @@ var collapsible = (title3, ...content5) => h("details", "", h("summary", "", tit
 var definitionList = (rows) => h(
   "dl",
   "",
-  rows.filter(([, value]) => flatten([value]).length > 0).map(([name, value]) => [h("dt", "", name), h("dd", "", value)])
+  rows.filter(([, value]) => flatten([value]).length > 0).map(([name2, value]) => [h("dt", "", name2), h("dd", "", value)])
 );
 function table(columns2, rows, omitLabels = false) {
   const all = columns2.map((column2) => typeof column2 === "string" ? [column2, ""] : column2);
@@ -2751,9 +2770,9 @@ var StatusArea = class {
 function redraw(notice2) {
   dispatchEvent(new CustomEvent("redraw", { detail: notice2 }));
 }
-function download(name, type2, parts2) {
+function download(name2, type2, parts2) {
   const href = URL.createObjectURL(new Blob(parts2, { type: type2 }));
-  h("a", { href, download: name }).click();
+  h("a", { href, download: name2 }).click();
   setTimeout(() => URL.revokeObjectURL(href), 6e4);
 }
 
@@ -3650,7 +3669,7 @@ var PATHS = {
   download: "M12 4v11M7 11l5 5 5-5M5 20h14",
   qr: "M4 4h6v6H4zM14 4h6v6h-6zM4 14h6v6H4zM14 14h2v2h-2zM18 18h2v2h-2z"
 };
-var icon = (name) => svg("svg", { class: "icon", viewBox: "0 0 24 24", "aria-hidden": "true" }, svg("path", { d: PATHS[name] }));
+var icon = (name2) => svg("svg", { class: "icon", viewBox: "0 0 24 24", "aria-hidden": "true" }, svg("path", { d: PATHS[name2] }));
 
 // src/ui.ts
 var COPIED_MS = 2e3;
@@ -3734,7 +3753,7 @@ function actionWords(entry) {
   const { operation, subject: subject4, key, content: content5 } = entry;
   const tense = entry.kind === "admin" && CARRIED_OUT.includes(entry.state) ? "done" : "action";
   const variant = entry.whole_cluster ? "cluster" : operation === "sign" ? content5 : subject4.split(" ")[0];
-  const words = (name) => tryTranslate(`${tense} ${name}`, key, subject4);
+  const words = (name2) => tryTranslate(`${tense} ${name2}`, key, subject4);
   return words(`${operation} ${variant}`) ?? words(operation) ?? t("activityUnknownAction", key, operation);
 }
 function amounts({ totals: totals2, allowances }) {
@@ -3775,9 +3794,9 @@ var STATES = {
   admin: ["waiting", "permitted", ...NOT_CARRIED_OUT],
   other: ["waiting", "signed", "permitted", ...NOT_CARRIED_OUT]
 };
-var namesFor = (kind) => NAMES.filter((name) => kind === "payment" || !ONLY_FOR_PAYMENTS.includes(name));
+var namesFor = (kind) => NAMES.filter((name2) => kind === "payment" || !ONLY_FOR_PAYMENTS.includes(name2));
 function linkToActivity(kind, filters) {
-  const pairs = namesFor(kind).map((name) => [name, filters[name] ?? ""]);
+  const pairs = namesFor(kind).map((name2) => [name2, filters[name2] ?? ""]);
   const query = new URLSearchParams([["kind", kind === "payment" ? "" : kind], ...pairs].filter(([, value]) => value));
   return query.size > 0 ? `#activity/${query}` : "#activity";
 }
@@ -3811,13 +3830,13 @@ var FilterForm = class {
   constructor(kind, query, onSearch) {
     this.names = namesFor(kind);
     this.addOptions("state", STATES[kind]);
-    for (const name of this.names) {
-      const [input, value] = [this.inputs[name], query.get(name) ?? ""];
-      if (Object.hasOwn(LABELS, name)) this.addOptions(name, [value]);
+    for (const name2 of this.names) {
+      const [input, value] = [this.inputs[name2], query.get(name2) ?? ""];
+      if (Object.hasOwn(LABELS, name2)) this.addOptions(name2, [value]);
       input.value = value;
       if (input instanceof HTMLSelectElement) input.onchange = () => this.element.requestSubmit();
     }
-    const fields2 = this.names.slice(1).map((name) => field(t(`find ${name}`), this.inputs[name]));
+    const fields2 = this.names.slice(1).map((name2) => field(t(`find ${name2}`), this.inputs[name2]));
     const folded = h("details", "", this.summary, h("div", "fields", fields2));
     folded.open = matchMedia("(min-width: 40.01rem)").matches;
     const searchRow = h("div", "search", this.inputs.text, h("button", "primary", t("search")));
@@ -3829,13 +3848,13 @@ var FilterForm = class {
   }
   /** Returns the filters, and shows how many of them may be folded away. */
   read() {
-    const set = this.names.map((name) => [name, this.inputs[name].value.trim()]).filter(([, value]) => value);
-    const folded = set.filter(([name]) => name !== "text").length;
+    const set = this.names.map((name2) => [name2, this.inputs[name2].value.trim()]).filter(([, value]) => value);
+    const folded = set.filter(([name2]) => name2 !== "text").length;
     this.summary.textContent = folded > 0 ? t("activityFiltersSet", folded) : t("activityFilters");
     return Object.fromEntries(set);
   }
   clear() {
-    for (const name of this.names) this.inputs[name].value = "";
+    for (const name2 of this.names) this.inputs[name2].value = "";
     this.inputs.text.focus();
     this.element.requestSubmit();
   }
@@ -3844,10 +3863,10 @@ var FilterForm = class {
     this.addOptions("chain", chains2);
     this.addOptions("asset", assets);
   }
-  addOptions(name, values) {
-    const select = this.inputs[name];
+  addOptions(name2, values) {
+    const select = this.inputs[name2];
     const present = new Set(Array.from(select.options, (option2) => option2.value));
-    for (const value of values) if (!present.has(value)) select.append(h("option", { value }, LABELS[name](value)));
+    for (const value of values) if (!present.has(value)) select.append(h("option", { value }, LABELS[name2](value)));
   }
 };
 
@@ -3875,8 +3894,6 @@ var VALUES = {
   text: ".*",
   // A name in a payment file ends with a parenthesis. Only a line that ends otherwise surely has a name from the policy.
   finalPolicyName: ".*[^)]",
-  // A client's text inside a decoder's message. If it has a backtick itself, its end is unclear and nothing matches.
-  quoted: "[^`]*",
   // A decoder's message at the end of a text. See messages.ts.
   message: ".*",
   // A decoder's message that other words follow. It has no quotation marks, so it cannot end inside a client's text.
@@ -3886,10 +3903,10 @@ var VALUES = {
   fieldPath: "[\\w$.[\\]]+"
 };
 var SLOT = /\{(\w+\??)\}/;
-var isValueKind = (name) => Object.hasOwn(VALUES, name);
+var isValueKind = (name2) => Object.hasOwn(VALUES, name2);
 var Grammar = class {
-  constructor(rules3) {
-    this.rules = rules3;
+  constructor(rules2) {
+    this.rules = rules2;
   }
   rules;
   compiled = /* @__PURE__ */ new Map();
@@ -3901,8 +3918,8 @@ var Grammar = class {
   source(pattern2, group) {
     const piece = (text, index) => {
       if (index % 2 === 0) return text.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&");
-      const name = text.replace("?", "");
-      const choices = isValueKind(name) ? [VALUES[name]] : this.shapes(name).map(([one]) => this.source(one, "(?:"));
+      const name2 = text.replace("?", "");
+      const choices = isValueKind(name2) ? [VALUES[name2]] : this.shapes(name2).map(([one]) => this.source(one, "(?:"));
       return `${group}${choices.join("|")})${text.endsWith("?") ? "?" : ""}`;
     };
     return pattern2.split(SLOT).map(piece).join("");
@@ -3917,15 +3934,15 @@ var Grammar = class {
     return compiled;
   }
   /** Matches the whole of `text` against the first of these rules that has a shape for it. */
-  match(rules3, text) {
-    for (const kind of rules3)
+  match(rules2, text) {
+    for (const kind of rules2)
       for (const { shape, slots, regex } of this.compile(kind)) {
         const groups = regex.exec(text);
         if (!groups) continue;
-        const slot = (name, index) => {
+        const slot = (name2, index) => {
           const part = groups[index + 1];
           if (part === void 0) return null;
-          return isValueKind(name) ? { kind: name, text: part } : this.match([name], part);
+          return isValueKind(name2) ? { kind: name2, text: part } : this.match([name2], part);
         };
         return { kind, text, shape, slots: slots.map(slot) };
       }
@@ -4595,7 +4612,7 @@ var AFTER_ANY_REQUEST = ["note", "attestation"];
 var BELOW_WISH = [...AFTER_ANY_REQUEST, "irreversible", "consequence", "forwardAmount", "setting"];
 var PAYMENTS = ["payment", "fileTransfer"];
 var INDENT = "  ";
-var read = (rules3, text) => grammar.match(rules3, text) ?? { kind: "text", text };
+var read = (rules2, text) => grammar.match(rules2, text) ?? { kind: "text", text };
 var textOf = (line, ...kinds) => find(line, ...kinds)[0]?.text ?? "";
 function toPayment(line, currency) {
   const contract = textOf(line, "token");
@@ -4613,7 +4630,7 @@ function toPayment(line, currency) {
 function parseApprovalText(text) {
   const [first = "", ...rest] = text.split("\n");
   const request3 = read(["signRequest", "request"], first);
-  const [client = "", key = ""] = find(request3, "name").map((name) => name.text);
+  const [client = "", key = ""] = find(request3, "name").map((name2) => name2.text);
   if (request3.kind !== "signRequest") {
     const lines2 = rest.map((line) => read(request3.kind === "request" ? BELOW_WISH : [], line));
     return { client, key: "", headline: find(request3, "wish")[0] ?? request3, payments: [], lines: lines2 };
@@ -4662,410 +4679,16 @@ function totals(all) {
 
 // src/text/decoders/bitcoin.ts
 var bitcoin = {
-  bitcoin: [
-    ["PSBT: {message}", "PSBT：{0}"],
-    ["input {id}: {message}", "输入 {0}：{1}"],
-    ["output {id}: {message}", "输出 {0}：{1}"],
-    ["change of an address type that no input has", "找零使用各输入都没有的地址类型"],
-    [
-      "an ECDSA key cannot spend a Taproot output, so use P2WPKH, P2SH-P2WPKH or P2PKH for change",
-      "ECDSA 密钥不能花费 Taproot 输出，找零请用 P2WPKH、P2SH-P2WPKH 或 P2PKH"
-    ],
-    [
-      "a Taproot key can spend only Taproot outputs, so use P2TR for change",
-      "Taproot 密钥只能花费 Taproot 输出，找零请用 P2TR"
-    ],
-    [
-      "correct its `tapBip32Derivation`, and give change no script tree",
-      "请更正其 tapBip32Derivation，且找零不要带脚本树"
-    ],
-    [
-      "correct its `bip32Derivation`, and for multisig add its `witnessScript` and any `redeemScript`",
-      "请更正其 bip32Derivation；多签还需添加 witnessScript 和 redeemScript（如有）"
-    ],
-    [
-      "correct its `bip32Derivation`, and check the wallet that built the PSBT",
-      "请更正其 bip32Derivation，并检查构建 PSBT 的钱包"
-    ],
-    [
-      "the content does not begin with the bytes `psbt` and 0xff; decode Base64 or hex first",
-      "内容不以字节 psbt 和 0xff 开头；请先解码 Base64 或十六进制"
-    ],
-    [
-      "the file is larger than {id} MiB, which holds 500 inputs with previous transactions of 30 KB; spend fewer coins per transaction, or remove the witnesses from the previous transactions",
-      "文件超过 {0} MiB（可容纳 500 个前序交易为 30 KB 的输入）；请减少每笔交易的输入，或删除前序交易的见证数据"
-    ],
-    [
-      "the file is larger than {id} MiB; spend fewer coins per transaction, or use a policy bundle with `edition = 3`, which allows {id} MiB",
-      "文件超过 {0} MiB；请减少每笔交易的输入，或使用 edition = 3 的策略包（允许 {1} MiB）"
-    ],
-    [
-      "the file has more records or key paths than any wallet needs; pay fewer payees per transaction",
-      "文件的记录或派生路径过多，超出任何钱包所需；请减少每笔交易的收款方"
-    ],
-    ["the file is truncated, or a length field is wrong; export it again", "文件被截断，或长度字段有误；请重新导出"],
-    [
-      "it has {id} trailing bytes; export it again, and do not save a binary file with a text editor",
-      "末尾有 {0} 个多余字节；请重新导出，不要用文本编辑器保存二进制文件"
-    ],
-    ["a field of type 0x{name} appears twice", "类型为 0x{0} 的字段出现了两次"],
-    [
-      "the field of type 0x{name} does not conform to BIP-174, BIP-370 or BIP-371 for this PSBT version",
-      "类型为 0x{0} 的字段不符合 BIP-174、BIP-370 或 BIP-371 对此 PSBT 版本的规定"
-    ],
-    ["the field of type 0x{name} is missing", "缺少类型为 0x{0} 的字段"],
-    ["version {id} is not supported; use version 0 or 2", "不支持版本 {0}；请使用版本 0 或 2"],
-    ["it has fields for {clause}, which are not supported", "含有不支持的字段：{0}"],
-    ["the transaction needs at least one input and one output", "交易至少需要一个输入和一个输出"],
-    [
-      "it has {id} inputs, but a transaction that Bitcoin nodes relay has room for at most 1738 P2TR, 1469 P2WPKH, 1098 P2SH-P2WPKH or 675 P2PKH inputs; split it into several transactions",
-      "有 {0} 个输入，但比特币节点转发的交易最多容纳 1738 个 P2TR、1469 个 P2WPKH、1098 个 P2SH-P2WPKH 或 675 个 P2PKH 输入；请拆分为多笔交易"
-    ],
-    [
-      "it has {id} inputs, but the maximum is {id}; split it into several transactions, or use a policy bundle with `edition = 3`, which signs as many as Bitcoin nodes relay",
-      "有 {0} 个输入，但上限为 {1}；请拆分为多笔交易，或使用 edition = 3 的策略包（上限与比特币节点的转发上限相同）"
-    ],
-    [
-      "the transaction exceeds the {id} virtual bytes that Bitcoin nodes relay, which hold about 3200 P2WPKH outputs or 1469 P2WPKH inputs; split it into several transactions",
-      "交易超过比特币节点的转发上限 {0} 虚拟字节（约 3200 个 P2WPKH 输出或 1469 个 P2WPKH 输入）；请拆分为多笔交易"
-    ],
-    [
-      "the signed transaction would have {id} virtual bytes, but Bitcoin nodes relay at most {id} for {clause}: the first {id} of its {id} inputs fit with these outputs; split it into several transactions",
-      "签名后的交易将有 {0} 虚拟字节，但比特币节点对{2}的转发上限为 {1}：输出不变时，{4} 个输入中只能容纳前 {3} 个；请拆分为多笔交易"
-    ],
-    [
-      "the transaction has fewer than {id} bytes without its witnesses, so Bitcoin nodes would not relay it; add an output",
-      "交易不含见证数据时不足 {0} 字节，比特币节点不会转发；请添加一个输出"
-    ],
-    [
-      "it spends the anchor of a version {id} transaction, and Bitcoin nodes relay the two only if both or neither have version 3; use version {id}",
-      "它花费版本 {0} 交易的锚点输出，而两笔交易都是或都不是版本 3 时，比特币节点才会转发；请使用版本 {1}"
-    ],
-    [
-      "the transaction has version {id}; Bitcoin nodes relay only versions 1 to 3",
-      "交易版本为 {0}；比特币节点只转发版本 1 至 3"
-    ],
-    [
-      "some inputs need a lock time by height, and others one by time (BIP-370)",
-      "部分输入要求按区块高度锁定，另一些要求按时间锁定（BIP-370）"
-    ],
-    [
-      "it spends a coin that an earlier input spends; remove the duplicate input",
-      "它与前面的输入花费同一个 UTXO；请删除重复的输入"
-    ],
-    [
-      "an amount is above 21 million bitcoins, or an input has zero value and no ordinary previous transaction",
-      "有金额超过 2100 万比特币，或有输入金额为零且没有普通的前序交易"
-    ],
-    ["the outputs are worth more than the inputs", "输出总额大于输入总额"],
-    [
-      "it is already finalised; send the PSBT as it was before a wallet finalised it",
-      "已经最终化；请发送钱包最终化之前的 PSBT"
-    ],
-    [
-      "input {id} is somebody else's: PayJoin is not signed; send the original payment",
-      "输入 {0} 属于他人：不签署 PayJoin；请发送原始付款"
-    ],
-    [
-      "all inputs are anchors, which need no signature; add one of this key's coins to pay the fee",
-      "所有输入都是无需签名的锚点输出；请添加此密钥的 UTXO 来支付手续费"
-    ],
-    [
-      "the amount of the coin is missing; let the wallet add the previous transaction (non_witness_utxo)",
-      "缺少 UTXO 的金额；请让钱包添加前序交易（non_witness_utxo）"
-    ],
-    [
-      "the previous transaction (non_witness_utxo) is missing, without which a false amount could burn the coin as fee; let the wallet add it (Bitcoin Core: `utxoupdatepsbt`)",
-      "缺少前序交易（non_witness_utxo），虚假金额可能使资金被当作手续费耗尽；请让钱包添加（Bitcoin Core：utxoupdatepsbt）"
-    ],
-    [
-      "the previous transaction is not the one that the input spends: its id differs",
-      "前序交易不是此输入花费的交易：ID 不同"
-    ],
-    [
-      "it spends output {id} of a previous transaction that has {id} output(s)",
-      "它花费前序交易的输出 {0}，但该交易只有 {1} 个输出"
-    ],
-    [
-      "witness_utxo does not match the amount or script in the previous transaction",
-      "witness_utxo 与前序交易中的金额或脚本不符"
-    ],
-    [
-      "its redeem script or witness script is missing, or is not the one that locks the coin; let the wallet add the coin's `redeemScript` (P2SH) and `witnessScript` (P2WSH)",
-      "赎回脚本或见证脚本缺失，或不是锁定该 UTXO 的脚本；请让钱包添加 redeemScript（P2SH）和 witnessScript（P2WSH）"
-    ],
-    [
-      "its script is not P2WPKH, P2SH-P2WPKH, P2PKH, P2TR or plain multisig with compressed keys, and no other script is signed; remove the input",
-      "只签署使用压缩公钥的 P2WPKH、P2SH-P2WPKH、P2PKH、P2TR 或普通多签脚本，而它不是；请删除此输入"
-    ],
-    [
-      "it asks for signature hash type 0x{name}, with which others could change the transaction afterwards; only SIGHASH_ALL and SIGHASH_DEFAULT are signed",
-      "它要求签名哈希类型 0x{0}，他人可借此事后修改交易；只签署 SIGHASH_ALL 和 SIGHASH_DEFAULT"
-    ],
-    [
-      "a cosigner's signature does not verify with SIGHASH_ALL; it may be for an earlier form of the transaction",
-      "共同签名者的签名未通过 SIGHASH_ALL 验证；它可能针对修改前的交易"
-    ],
-    [
-      "it is marked as this key's change, but pays a script that the key does not have; {message}",
-      "它被标记为此密钥的找零，但付给的脚本不属于此密钥；{0}"
-    ],
-    [
-      "the output pays this key at derivation path {code}, where no wallet of account {code} would find it: change goes to {code}/1/i with i up to {id}. If the coins belong to another account, use that account as the request's path. To pay this path, use a policy bundle with `edition = 3`, and declare the path or raise `max_index` in its wallets.toml",
-      "此输出付给此密钥的路径 {0}，账户 {1} 的钱包无法发现它：找零应付给 {2}/1/i，i 最大为 {3}。如果资金属于其他账户，请将该账户作为请求的路径。如需付给此路径，请使用 edition = 3 的策略包，并在 wallets.toml 中声明该路径或调高 max_index"
-    ],
-    [
-      "{id} satoshis are dust, which Bitcoin nodes relay only as the one dust output of a transaction that pays no fee; pay at least {id}",
-      "{0} 聪属于粉尘，只有作为零手续费交易的唯一粉尘输出，比特币节点才会转发；请至少支付 {1}"
-    ],
-    ["it burns {id} satoshis in an OP_RETURN output", "它在 OP_RETURN 输出中销毁 {0} 聪"],
-    [
-      "it does not spend the coin {code} of the transaction that it replaces, so both could be mined; keep all inputs of the original transaction",
-      "它没有花费被替换交易的 UTXO {0}，两笔交易可能都上链；请保留原交易的全部输入"
-    ],
-    ["spending an anchor", "花费锚点输出"],
-    ["silent payments (BIP-375)", "静默支付（BIP-375）"],
-    ["MuSig2 (BIP-373)", "MuSig2（BIP-373）"],
-    ["a message (BIP-322) in the form of a transaction", "交易形式的消息（BIP-322）"],
-    [
-      "a key of scheme `{name}` cannot spend this type of coin: Taproot coins need a Taproot key, and all others an ECDSA key. Spend the coins of each key in a transaction of their own",
-      "签名方案为 {0} 的密钥不能花费此类 UTXO：Taproot UTXO 需要 Taproot 密钥，其余需要 ECDSA 密钥。请为每个密钥单独构建交易"
-    ],
-    [
-      "the coin is not at this key's address, and a key in an HSM has no child keys; spend only its own coins",
-      "UTXO 不在此密钥的地址上，而 HSM 密钥没有子密钥；请只花费它自己的 UTXO"
-    ],
-    [
-      "the input has no key path: add `{name}`, or give `--path` with the path of the coin's address. If the coin is somebody else's, remove the input",
-      "输入没有派生路径：请添加 {0}，或用 --path 指定 UTXO 地址的路径。如果它属于他人，请删除此输入"
-    ],
-    [
-      "the coin is at this key's path {code}, which is outside the request's path {code}; give a `--path` that all inputs are below, or remove the input",
-      "UTXO 位于此密钥的路径 {0}，不在请求的路径 {1} 之下；请用 --path 指定包含所有输入的路径，或删除此输入"
-    ],
-    [
-      "its key path gives this key's {code}, but that key does not lock the coin; correct the path, or add `tapMerkleRoot` if it is a Taproot coin with scripts",
-      "其派生路径指向此密钥的 {0}，但 UTXO 并非由该密钥锁定；请更正路径，带脚本的 Taproot UTXO 请添加 tapMerkleRoot"
-    ],
-    [
-      "its key path has this key's fingerprint, but this key does not derive the stated public key at that path; correct the path. If it counts from an account below the key, give that account as `--path`",
-      "其派生路径带有此密钥的指纹，但按该路径派生不出所声明的公钥；请更正路径。如果路径从密钥下的账户算起，请用 --path 指定该账户"
-    ],
-    [
-      "the coin belongs to another key: its key path has the fingerprint {code}, and this key has {clause}. Spend only this key's coins, from a wallet that has its descriptor. For an account below the key, give `--path`",
-      "UTXO 属于其他密钥：其派生路径的指纹为 {0}，而此密钥为 {1}。请用带有此密钥描述符的钱包，只花费此密钥的 UTXO。密钥下的账户请用 --path 指定"
-    ],
-    ["spending an anchor or another output of zero value", "花费锚点输出或其他零金额输出"],
-    ["a transaction", "交易"],
-    ["a version 3 transaction that spends an unconfirmed anchor", "花费未确认锚点输出的版本 3 交易"],
-    ["a version 3 transaction", "版本 3 交易"],
-    ["an anchor or other dust in a transaction that pays no fee", "零手续费交易中的锚点输出或其他粉尘"],
-    ["output {id} pays a script that has no address", "输出 {0} 付给没有地址的脚本"]
-  ]
+  bitcoin: [["output {id} pays a script that has no address", "输出 {0} 付给没有地址的脚本"]]
 };
 
 // src/text/decoders/compound.ts
 var compound = {
   compound: [
-    [
-      "{clause}, and contracts.toml does not name {code} on {code}: add the contract there with its ABI, which has this function, and a rule for the call",
-      "{0}，且 contracts.toml 未列出 {2} 上的 {1}：请在其中添加该合约及包含此函数的 ABI，并为此调用添加规则"
-    ],
     ["{clause}, which the ABI of contract {name} has not", "{0}，合约 {1} 的 ABI 中没有此函数"],
     ["{clause}. Instruction {id} {message}", "{0}。指令 {1}：{2}"],
     ["{clause}. Accounts and amounts are NOT SHOWN from instruction {id} on", "{0}。从指令 {1} 起的账户和金额未显示"],
-    ["instruction {id} {message}", "指令 {0} {1}"],
-    ["{clause} needs a policy bundle with `edition = 3`", "{0}需要 edition = 3 的策略包"],
-    ["`{name}` must be {message}", "{0} 必须是{1}"]
-  ]
-};
-
-// src/text/decoders/content.ts
-var content = {
-  content: [
-    [
-      "the content is for chain id {code}, but the intent names chain `{quoted}`",
-      "内容针对链 ID {0}，但请求指定的链是 {1}"
-    ],
-    [
-      "the content starts with 0x{name}, which is not a known transaction type; build an EIP-1559 (0x02), EIP-2930 (0x01) or legacy EIP-155 transaction",
-      "内容以 0x{0} 开头，不是已知的交易类型；请构建 EIP-1559（0x02）、EIP-2930（0x01）或传统 EIP-155 交易"
-    ],
-    [
-      "the transaction has {id} bytes, but chains relay at most {id} before signing; split a batch: up to {id} transfers of coins or ERC-20 tokens fit",
-      "交易有 {0} 字节，但链的转发上限为 {1}（签名前）；请拆分批量交易：最多容纳 {2} 笔原生币或 ERC-20 代币转账"
-    ],
-    [
-      "the typed data has {id} bytes, but the maximum is {id}, plus {id} bytes of call data in a Safe transaction or a user operation; split a batch: up to {id} transfers of coins or ERC-20 tokens fit",
-      "结构化数据有 {0} 字节，但上限为 {1}，Safe 交易或用户操作可另带 {2} 字节的调用数据；请拆分批量交易：最多容纳 {3} 笔原生币或 ERC-20 代币转账"
-    ],
-    [
-      "the gas limit is {id}, but chain id {id} accepts at most {id} (EIP-7825); use the chain's gas estimate, and split a batch that needs more",
-      "Gas 上限为 {0}，但链 ID {1} 最多接受 {2}（EIP-7825）；请使用链的 Gas 估算值，并拆分超出的批量交易"
-    ],
-    [
-      "a legacy transaction without EIP-155 can be replayed on every chain and is not signed; add the chain id, or build an EIP-1559 transaction (type 0x02)",
-      "不带 EIP-155 的传统交易可在任何链上重放，不予签署；请添加链 ID，或构建 EIP-1559 交易（类型 0x02）"
-    ],
-    [
-      "the content does not have the RLP fields of an unsigned transaction of its type: nine for EIP-1559, eight for EIP-2930, or six plus the chain id and two zeros for legacy; check that it is not already signed",
-      "内容的 RLP 字段与该类型的未签名交易不符：EIP-1559 为九个，EIP-2930 为八个，传统交易为六个加链 ID 和两个零；请检查它是否已签名"
-    ],
-    [
-      "the transaction is not in canonical RLP encoding, or has trailing bytes",
-      "交易不是规范的 RLP 编码，或末尾有多余字节"
-    ],
-    [
-      "a key of scheme `{name}` cannot sign for an EVM chain; use one of scheme `ecdsa-secp256k1`",
-      "签名方案为 {0} 的密钥不能为 EVM 链签名；请使用签名方案为 ecdsa-secp256k1 的密钥"
-    ],
-    [
-      "an HSM key of scheme `{name}` cannot sign for an EVM chain; use one of scheme `ecdsa-secp256k1`",
-      "签名方案为 {0} 的 HSM 密钥不能为 EVM 链签名；请使用签名方案为 ecdsa-secp256k1 的密钥"
-    ],
-    [
-      "transactions with blobs (EIP-4844, type 0x03) are not signed; post blobs from another wallet",
-      "不签署带 blob 的交易（EIP-4844，类型 0x03）；请用其他钱包发布 blob"
-    ],
-    [
-      "transactions that delegate accounts (EIP-7702, type 0x04) are not signed: the delegated code could move all of the account's assets; to make several payments at once, use Disperse, a Safe or an ERC-4337 account",
-      "不签署委托账户的交易（EIP-7702，类型 0x04）：受托代码可转走账户的全部资产；批量付款请使用 Disperse、Safe 或 ERC-4337 账户"
-    ],
-    [
-      "authorizations that delegate an account (EIP-7702, prefix 0x05) are not signed: the delegated code could move all of the account's assets; to make several payments at once, use Disperse, a Safe or an ERC-4337 account",
-      "不签署委托账户的授权（EIP-7702，前缀 0x05）：受托代码可转走账户的全部资产；批量付款请使用 Disperse、Safe 或 ERC-4337 账户"
-    ],
-    [
-      "Arbitrum's deposit, retryable and internal transactions (types 0x64 to 0x6a) are not signed: the chain creates them; sign the call of Arbitrum's Inbox contract on the parent chain",
-      "不签署 Arbitrum 的充值、可重试和内部交易（类型 0x64 至 0x6a）：它们由链创建；请签署对父链上 Arbitrum Inbox 合约的调用"
-    ],
-    [
-      "ZKsync's EIP-712 transactions (type 0x71) are not signed, so paymasters and factory dependencies are not available; the key can sign ordinary transactions there, whose fee its own account pays",
-      "不签署 ZKsync 的 EIP-712 交易（类型 0x71），因此不支持代付和工厂依赖；密钥可签署该链的普通交易，手续费由自己的账户支付"
-    ],
-    [
-      "Tempo transactions (type 0x76) are not signed, so their call lists, fee tokens and fee payers are not available; the key can sign ordinary transactions there, with one call each",
-      "不签署 Tempo 交易（类型 0x76），因此不支持其调用列表、手续费代币和代付；密钥可签署该链的普通交易，每笔一个调用"
-    ],
-    [
-      "Celo's fee currency transactions (CIP-64, type 0x7b, and CIP-42, type 0x7c) are not signed; the key can sign only transactions whose fee is paid in CELO, which its account must then hold",
-      "不签署 Celo 的手续费币种交易（CIP-64，类型 0x7b；CIP-42，类型 0x7c）；密钥只能签署以 CELO 支付手续费的交易，账户须持有 CELO"
-    ],
-    [
-      "OP Stack deposit transactions (type 0x7e) are not signed: the chain creates them; sign the call of the bridge contract on the parent chain",
-      "不签署 OP Stack 充值交易（类型 0x7e）：它们由链创建；请签署对父链上跨链桥合约的调用"
-    ],
-    ["the content is empty", "内容为空"],
-    [
-      "an Ed25519 key signs files of up to 64 KiB; use an ECDSA or RSA key, which signs their hash",
-      "Ed25519 密钥只能签署不超过 64 KiB 的文件；请使用签署文件哈希的 ECDSA 或 RSA 密钥"
-    ],
-    ["derivation is not available for keys in an HSM; use path m", "HSM 密钥不支持派生；请使用路径 m"],
-    [
-      "a raw digest is signed only with a key that has the purpose `raw` and either is in an HSM or has the scheme `schnorr-secp256k1-taproot`",
-      "签署原始摘要的密钥，用途必须是 raw，且位于 HSM 中或签名方案为 schnorr-secp256k1-taproot"
-    ],
-    [
-      "a raw digest for a Taproot key must be 32 bytes long and not all zeros, followed by the 32-byte Merkle root if the output has scripts",
-      "Taproot 密钥的原始摘要必须为 32 字节且不全为零；输出带脚本时，其后须附 32 字节的默克尔根"
-    ],
-    ["a raw digest must be 32 bytes long and not all zeros", "原始摘要必须为 32 字节且不全为零"],
-    [
-      "a raw digest for an `rsa-3072-pkcs1` key must be 32, 48 or 64 bytes long and not all zeros",
-      "rsa-3072-pkcs1 密钥的原始摘要必须为 32、48 或 64 字节且不全为零"
-    ],
-    ["the content is not a valid RawDigestList: {message}", "内容不是有效的 RawDigestList：{0}"],
-    [
-      "several digests in one request need a policy bundle with `edition = 2`; until then send one digest per request",
-      "一个请求包含多个摘要需要 edition = 2 的策略包；在此之前，每个请求请只发送一个摘要"
-    ],
-    ["digest {id}: {message}", "摘要 {0}：{1}"],
-    [
-      "the request asks for {id} signatures, but the maximum is {id}; send several requests",
-      "请求需要 {0} 个签名，但上限为 {1}；请拆分为多个请求"
-    ],
-    ["derivation path {code} does not begin with the request's path {code}", "派生路径 {0} 不在请求的路径 {1} 之下"],
-    [
-      "the intent names a chain, but its content is a message; leave the chain empty",
-      "请求指定了链，但内容是消息；请将链留空"
-    ],
-    [
-      "the content is a Solana transaction, so the signature could move the key's funds; sign it as a transaction, with a key for transactions",
-      "内容是 Solana 交易，签名可能转走密钥的资金；请用交易签名密钥将其作为交易签署"
-    ],
-    [
-      "the intent names a chain, but its content is a payment file; leave the chain empty",
-      "请求指定了链，但内容是付款文件；请将链留空"
-    ],
-    ["Bitcoin and Solana need a policy bundle with `edition = 2`", "比特币和 Solana 需要 edition = 2 的策略包"],
-    [
-      "Tron, receiving paths, BIP-137 messages, trial messages and JWTs need a policy bundle with `edition = 3`",
-      "Tron、收款路径、BIP-137 消息、测试消息和 JWT 需要 edition = 3 的策略包"
-    ],
-    [
-      "BIP-137 needs a key of scheme `ecdsa-secp256k1`, and has no form for Taproot addresses; prove a Taproot address with a BIP-322 message",
-      "BIP-137 需要签名方案为 ecdsa-secp256k1 的密钥，且不支持 Taproot 地址；请用 BIP-322 消息证明 Taproot 地址"
-    ],
-    ["only a threshold key signs a trial message", "只有门限密钥能签署测试消息"],
-    [
-      "a trial message takes a run ID of 32 bytes, and no chain or derivation path",
-      "测试消息需要 32 字节的仪式 ID，且不能带链或派生路径"
-    ],
-    ["the token's `alg` is {name}, but the key signs with {name}", "令牌的 alg 为 {0}，但密钥使用 {1} 签名"],
-    ["only an HSM key with the purpose `jwt` signs JWTs", "只有用途为 jwt 的 HSM 密钥能签署 JWT"],
-    [
-      "the intent's chain `{quoted}` is not a {name} network; the main network is `{quoted}`",
-      "请求指定的链 {0} 不是 {1} 网络；主网是 {2}"
-    ],
-    ["{name} requires a key of scheme {schemes}", "{0} 需要签名方案为 {1} 的密钥"],
-    ["the challenge has {id} bytes, but must have 1 to {id}", "挑战值有 {0} 字节，但必须为 1 至 {1} 字节"],
-    [
-      "the challenge has the character U+{name}, but must be one line of printable ASCII",
-      "挑战值含有字符 U+{0}，但必须是单行可打印 ASCII"
-    ],
-    ["the challenge begins or ends with a space", "挑战值以空格开头或结尾"],
-    [
-      "a block hash is 64 hex digits, or on Solana 32 bytes in Base58",
-      "区块哈希必须是 64 位十六进制数，在 Solana 上是 Base58 编码的 32 字节"
-    ],
-    [
-      "proofs of reserves are not available on Tron, because nodes sign no Tron messages; show control of an address with a small transfer whose memo is the challenge",
-      "Tron 不支持储备证明，因为节点不签署 Tron 消息；请用一笔以挑战值为附言的小额转账证明持有地址"
-    ],
-    ["`alg` must be ES256, RS256 or PS256", "alg 必须是 ES256、RS256 或 PS256"],
-    [
-      "`iss`, `sub`, `typ` and `kid` must be strings of 1 to 512 bytes without control characters",
-      "iss、sub、typ 和 kid 必须是 1 至 512 字节且不含控制字符的字符串"
-    ],
-    [
-      "`aud` must be a string, or a list of 1 to 16 strings, each of 1 to 512 bytes without control characters",
-      "aud 必须是一个字符串或 1 至 16 个字符串的列表，每个为 1 至 512 字节且不含控制字符"
-    ],
-    [
-      "`iat` and `exp` must be whole numbers of seconds since 1970, and `exp` must be later than `iat`",
-      "iat 和 exp 必须是 1970 年起的整数秒，且 exp 必须晚于 iat"
-    ],
-    [
-      "the content must be a canonical JwtBody with a digest of 32 bytes",
-      "内容必须是规范编码的 JwtBody，带有 32 字节的摘要"
-    ],
-    [
-      "a token may have at most 64 claims besides `iss`, `aud`, `sub`, `iat`, `exp` and `jti`",
-      "除 iss、aud、sub、iat、exp 和 jti 外，令牌最多有 64 个声明"
-    ],
-    [
-      "a claim's name must be 1 to 128 ASCII characters, without spaces",
-      "声明的名称必须是 1 至 128 个 ASCII 字符，不含空格"
-    ],
-    [
-      "a claim's name must not differ only in letter case from another claim's, or from `iss`, `aud`, `sub`, `iat`, `exp` or `jti`",
-      "声明的名称不能与其他声明或 iss、aud、sub、iat、exp、jti 仅大小写不同"
-    ],
-    ["the names of the other claims must be sorted", "其他声明的名称必须排序"]
-  ],
-  schemes: [
-    ["`{name}` or {message}", "{0} 或 {1}"],
-    ["`{name}`", "{0}"]
+    ["instruction {id} {message}", "指令 {0} {1}"]
   ]
 };
 
@@ -5121,6 +4744,10 @@ var evm = {
       "带有调用数据，但不经委托调用时 MultiSend 只能转发原生币"
     ],
     ["call {id} is truncated", "调用 {0} 被截断"],
+    [
+      "the name, version or salt of its domain is not that of a Safe or an EntryPoint",
+      "其签名域的名称、版本或盐值与 Safe 或 EntryPoint 不符"
+    ],
     ["contract creation", "创建合约"],
     ["multicall of {id} calls; 1 to {id} are looked into", "多重调用含 {0} 个调用；只解析 1 至 {1} 个"],
     ["call {id} of a multicall: {message}", "多重调用中的调用 {0}：{1}"],
@@ -5150,380 +4777,9 @@ var evm = {
   ]
 };
 
-// src/text/decoders/payment-files.ts
-var paymentFiles = {
-  paymentFiles: [
-    ["payment file: {message}", "付款文件：{0}"],
-    ["line {id}: {message}", "第 {0} 行：{1}"],
-    ["the file is larger than {id} bytes; send the payments in several files", "文件超过 {0} 字节；请拆分为多个文件"],
-    [
-      "the byte 0x{name} is not UTF-8, and the file declares no other encoding; save it as UTF-8",
-      "字节 0x{0} 不是 UTF-8，且文件未声明其他编码；请保存为 UTF-8"
-    ],
-    [
-      "the file is UTF-16 without a byte-order mark; save it as UTF-8",
-      "文件是不带字节顺序标记的 UTF-16；请保存为 UTF-8"
-    ],
-    ["a character is not valid {name}; save the file as UTF-8", "有字符不是有效的 {0}；请保存为 UTF-8"],
-    [
-      "the file declares the encoding `{quoted}`, which is not supported; save it as UTF-8",
-      "不支持文件声明的编码 {0}；请保存为 UTF-8"
-    ],
-    [
-      "the file declares the encoding `{quoted}`, but is saved as UTF-8; change the declaration to UTF-8",
-      "文件声明的编码是 {0}，但实际是 UTF-8；请将声明改为 UTF-8"
-    ],
-    [
-      "the byte 0x{name} is invalid or unsupported in the declared encoding `{quoted}`; save it as UTF-8",
-      "字节 0x{0} 在声明的编码 {1} 中无效或不受支持；请保存为 UTF-8"
-    ],
-    ["there is {character}, which XML does not allow; remove it", "含有 XML 不允许的{0}；请删除"],
-    ["the XML declaration must say version 1.0", "XML 声明的版本必须是 1.0"],
-    ["the file ends inside an element; it may be truncated", "文件在元素内部结束，可能被截断"],
-    ["this is not well-formed XML: {message}", "XML 格式有误：{0}"],
-    ["the file has a document type (DTD), which is not supported; remove it", "不支持文档类型（DTD）；请删除"],
-    ["`&{quoted};` is not supported; write the character itself", "不支持 &{0};，请直接写出该字符"],
-    ["the file has a processing instruction (`<?`), which is not supported; remove it", "不支持处理指令（<?）；请删除"],
-    [
-      "a {clause} splits the text of `{quoted}`, which XML parsers handle inconsistently; remove it",
-      "{1} 的文本被{0}分隔，各 XML 解析器的处理不一致；请删除"
-    ],
-    ["comment", "注释"],
-    [
-      "the prefix `{quoted}` is bound to no namespace; declare it with `xmlns:{quoted}`",
-      "前缀 {0} 未绑定命名空间；请用 xmlns:{1} 声明"
-    ],
-    ["`{quoted}` is not in the document's namespace; remove it", "{0} 不在文档的命名空间中；请删除"],
-    [
-      "the file binds too many namespaces; keep only the pain.001 namespace",
-      "文件绑定的命名空间过多；请只保留 pain.001 命名空间"
-    ],
-    ["the file's XML elements are nested more than {id} deep", "文件的 XML 元素嵌套超过 {0} 层"],
-    [
-      "the file has more than {id} elements; send the payments in several files",
-      "文件的元素超过 {0} 个；请拆分为多个文件"
-    ],
-    ["the file has more than {id} transfers; send them in several files", "文件的转账超过 {0} 笔；请拆分为多个文件"],
-    [
-      "the file has more than {id} transfers; a policy bundle with `edition = 2` allows {id}",
-      "文件的转账超过 {0} 笔；edition = 2 的策略包允许 {1} 笔"
-    ],
-    ["`PmtTpInf` has more than {id} service levels", "PmtTpInf 的服务级别超过 {0} 个"],
-    [
-      "the file's format is `{quoted}`, but only pain.001.001.03, .09 and .11 are supported",
-      "文件格式是 {0}，但只支持 pain.001.001.03、.09 和 .11"
-    ],
-    [
-      "`{quoted}` in `{quoted}` is not supported, and a bank could act on it; remove it",
-      "不支持 {1} 中的 {0}，而银行可能据此执行操作；请删除"
-    ],
-    ["this version of pain.001 has no `{quoted}`; write `{quoted}`", "此版本的 pain.001 没有 {0}；请改为 {1}"],
-    [
-      "in this version the date is in an element of its own; put it into `Dt`: `<Dt>{quoted}</Dt>`",
-      "此版本的日期是单独的元素；请放入 Dt：<Dt>{0}</Dt>"
-    ],
-    [
-      "in pain.001.001.03 `ReqdExctnDt` has the date itself; remove the element around it",
-      "在 pain.001.001.03 中，ReqdExctnDt 直接包含日期；请删除日期外层的元素"
-    ],
-    ["attribute `{quoted}` of `{quoted}` is not supported; remove it", "不支持 {1} 的属性 {0}；请删除"],
-    ["`{quoted}` must contain only elements; remove its text", "{0} 只能包含元素；请删除其文本"],
-    ["`{quoted}` appears more than once in `{quoted}`; keep only one", "{0} 在 {1} 中多次出现；请只保留一个"],
-    ["`{quoted}` is missing in `{quoted}`", "{1} 中缺少 {0}"],
-    [
-      "`{quoted}` is already set for the whole block (`PmtInf`); set it either for the block or for each transfer",
-      "已为整个付款块（PmtInf）设置 {0}；请只为付款块或只为每笔转账设置"
-    ],
-    ["`{quoted}` is not a valid `{quoted}`: {message}", "{0} 不是有效的 {1}：{2}"],
-    ["`{quoted}` is not a valid IBAN: {message}", "{0} 不是有效的 IBAN：{1}"],
-    ["there is {character} in `{quoted}`; remove it", "{1} 中含有{0}；请删除"],
-    [
-      "the account is not an IBAN, so its bank must be given by BIC or by clearing system and member number",
-      "账户不是 IBAN，必须用 BIC 或清算系统及成员编号指定其银行"
-    ],
-    ["`{quoted}` is not a supported ISO 4217 currency code", "{0} 不是受支持的 ISO 4217 货币代码"],
-    [
-      "the file mixes `{quoted}` with `{quoted}`; send a separate file for each currency",
-      "文件混用了 {0} 和 {1}；请为每种货币单独发送文件"
-    ],
-    ["the amount `{quoted}` must be greater than zero", "金额 {0} 必须大于零"],
-    ["`{quoted}` has more decimals than {name}, which has {id}", "{0} 的小数位数超过 {1} 的 {2} 位"],
-    ["`NbOfTxs` of `{quoted}` says {code}, but there are {id} transfers", "{0} 的 NbOfTxs 为 {1}，但实际有 {2} 笔转账"],
-    [
-      "`CtrlSum` of `{quoted}` says {code}, but the amounts add up to {code}",
-      "{0} 的 CtrlSum 为 {1}，但金额之和为 {2}"
-    ],
-    ["only transfers (`TRF` and `TRA`) are supported; cheques are not", "只支持转账（TRF 和 TRA），不支持支票"],
-    ["8 or 11 characters (ISO 9362)", "应为 8 或 11 个字符（ISO 9362）"],
-    ["only `NOTPROVIDED` is supported", "只支持 NOTPROVIDED"],
-    ["1 to 35 letters, digits and `-`", "应为 1 至 35 个字母、数字或 -"],
-    ["only `BGNR`, a bankgiro number, is supported", "只支持 BGNR（Bankgiro 号码）"],
-    ["only `BBAN` is supported", "只支持 BBAN"],
-    ["1 to 34 letters, digits, `-`, `.` and `/`", "应为 1 至 34 个字母、数字、-、. 或 /"],
-    ["`DEBT`, `CRED`, `SHAR` or `SLEV`", "应为 DEBT、CRED、SHAR 或 SLEV"],
-    ["`HIGH` or `NORM`", "应为 HIGH 或 NORM"],
-    ["1 to 35 characters in one line", "应为单行的 1 至 35 个字符"],
-    ["1 to 140 characters in one line", "应为单行的 1 至 140 个字符"],
-    ["a code of upper-case letters and digits, not too long", "应为由大写字母和数字组成的短代码"],
-    ["digits with at most one point, 18 digits at most", "应为最多 18 位的数字，最多一个小数点"],
-    ["1 to 15 digits", "应为 1 至 15 位数字"],
-    ["a date such as 2026-11-23", "应为日期，如 2026-11-23"],
-    ["a date and time such as 2026-11-21T22:01:00Z", "应为日期和时间，如 2026-11-21T22:01:00Z"],
-    ["CDATA section", " CDATA 段"],
-    ["the XML declaration is not at the start", "XML 声明不在文件开头"],
-    ["there is no element", "没有元素"],
-    ["there is more than one root element", "有多个根元素"],
-    ["an element has a name that is not in the standard", "有元素的名称不在标准中"],
-    ["there is a `<` in an attribute", "属性中含有 <"],
-    ["`]]>` in text", "文本中含有 ]]>"],
-    ["there is text outside of the elements", "元素之外有文本"],
-    ["second CDATA section", "第二个 CDATA 段"],
-    ["an Austrian bank code has 5 digits, such as `19043`", "奥地利银行代码为 5 位数字，如 19043"],
-    ["an Australian BSB has 6 digits, such as `062000`", "澳大利亚 BSB 为 6 位数字，如 062000"],
-    [
-      "a Canadian routing number has 9 digits: 0, 3 of the institution and 5 of the branch, such as `000300123`; or it is written as on cheques, `00123-003`",
-      "加拿大路由号码为 9 位数字：0、3 位机构号和 5 位分行号，如 000300123；也可按支票格式写作 00123-003"
-    ],
-    ["a Swiss bank's number has 3 to 5 digits, such as `00762`", "瑞士银行代码为 3 至 5 位数字，如 00762"],
-    ["a SIC number has 6 digits, such as `001008`", "SIC 号码为 6 位数字，如 001008"],
-    ["a German bank code has 8 digits, such as `37040044`", "德国银行代码为 8 位数字，如 37040044"],
-    ["a British sort code has 6 digits, such as `601613`", "英国银行代码为 6 位数字，如 601613"],
-    ["an Irish sort code has 6 digits, such as `931152`", "爱尔兰银行代码为 6 位数字，如 931152"],
-    [
-      "an Indian IFSC has 4 letters, 0, and 6 letters or digits, such as `HDFC0000123`",
-      "印度 IFSC 为 4 个字母、0 和 6 个字母或数字，如 HDFC0000123"
-    ],
-    ["a New Zealand bank and branch have 6 digits, such as `010102`", "新西兰银行及分行代码为 6 位数字，如 010102"],
-    ["a Polish bank code has 8 digits, such as `10901014`", "波兰银行代码为 8 位数字，如 10901014"],
-    [
-      "a Swedish clearing number has 4 digits, such as `5839`; one that begins with 8 may have its check digit, such as `8327-9`",
-      "瑞典清算号码为 4 位数字，如 5839；以 8 开头的可带校验位，如 8327-9"
-    ],
-    [
-      "an American routing number (ABA) has 9 digits, such as `021000021`",
-      "美国路由号码（ABA）为 9 位数字，如 021000021"
-    ],
-    ["a CHIPS participant number has 4 digits, such as `0002`", "CHIPS 成员号码为 4 位数字，如 0002"],
-    ["a South African branch code has 6 digits, such as `051001`", "南非分行代码为 6 位数字，如 051001"],
-    ["there is {character} in the IBAN; remove it", "IBAN 中含有{0}；请删除"],
-    ["there are spaces or other separators in the IBAN; remove them", "IBAN 中含有空格或其他分隔符；请删除"],
-    ["the IBAN has lowercase letters; write it in uppercase", "IBAN 中含有小写字母；请改为大写"],
-    [
-      "an IBAN begins with the two letters of its country and two check digits",
-      "IBAN 应以两个字母的国家代码和两位校验码开头"
-    ],
-    [
-      "`{quoted}` has no IBANs; specify the account number and the bank instead",
-      "{0} 不使用 IBAN；请改为指定账号和银行"
-    ],
-    [
-      "an IBAN of {name} has {id} characters, and this one has {id}",
-      "{0} 的 IBAN 应为 {1} 个字符，而此 IBAN 有 {2} 个"
-    ],
-    [
-      "character {id} of an IBAN of {name} must be {clause}, not `{quoted}`",
-      "{1} 的 IBAN 第 {0} 个字符必须是{2}，不能是 {3}"
-    ],
-    [
-      "its check digits do not match; a character is wrong, or two are transposed",
-      "校验码不符；有字符写错，或两个字符顺序颠倒"
-    ],
-    ["a no-break space", "不换行空格"],
-    ["an unusual space", "特殊空格"],
-    ["an invisible character", "不可见字符"],
-    ["a digit", "数字"],
-    ["a letter", "字母"],
-    ["a digit or a letter", "数字或字母"],
-    ["write its IBAN", "请填写其 IBAN"],
-    ["name the clearing system (`ClrSysId`) of its bank", "请指定其银行的清算系统（ClrSysId）"],
-    ["name its bank by the clearing number (`ClrSysMmbId`)", "请用清算号码（ClrSysMmbId）指定其银行"]
-  ],
-  character: [
-    ["{clause} (U+{name})", "{0}（U+{1}）"],
-    ["`{quoted}` (U+{name})", "字符 {0}（U+{1}）"]
-  ]
-};
-
-// src/text/decoders/policy.ts
-var policy2 = {
-  policy: [
-    ["the message is not readable text: {clause}; {message}", "消息不是可读文本：{0}；{1}"],
-    [
-      "this key's address {code} is beyond the range {code}, which ends at {code}: raise `max_index` in {name}",
-      "此密钥的地址 {0} 超出范围 {1}（止于 {2}）：请调高 {3} 中的 max_index"
-    ],
-    [
-      "this key's address {code} is not among its `treasury` or `deposits` paths in {name}",
-      "此密钥的地址 {0} 不在 {1} 的 treasury 或 deposits 路径中"
-    ],
-    [
-      "the transaction pays nothing to {code}, the address of the receiving path {code}; correct the path (--to-path) or the transaction",
-      "交易没有向收款路径 {1} 的地址 {0} 付款；请更正路径（--to-path）或交易"
-    ],
-    ["32 bytes may be a digest", "32 字节的内容可能是摘要"],
-    ["not UTF-8 (byte {id} is 0x{name})", "不是 UTF-8（第 {0} 字节为 0x{1}）"],
-    ["not UTF-8, but UTF-16 or UTF-32", "不是 UTF-8，而是 UTF-16 或 UTF-32"],
-    ["it has control characters (U+{name} at byte {id})", "含有控制字符（第 {1} 字节为 U+{0}）"],
-    [
-      "a {clause} chain takes it for a transaction, and its signature for leave to send it",
-      "{0} 链会把它当作交易，并把签名当作发送该交易的授权"
-    ],
-    ["add a word or take one out", "请增加或删除一个词"],
-    ["save it as UTF-8", "请保存为 UTF-8"],
-    ["leave them out", "请删除这些字符"],
-    ["transactions of such chains are not signed", "不签署此类链的交易"],
-    ["hint: {message}", "提示：{0}"],
-    ["payment {id}, to {code}", "第 {0} 笔付款，收款方 {1}"],
-    ["payment {id}", "第 {0} 笔付款"],
-    ["payment to {code}", "付给 {0} 的款项"],
-    [
-      "this message needs approval, but approvers can be shown at most {id} bytes: sign a short text with its SHA-256 instead",
-      "此消息需要审批，但最多只能向审批人显示 {0} 字节：请改为签署包含其 SHA-256 的短文本"
-    ],
-    ["the list has no digests", "列表中没有摘要"],
-    [
-      "{asset} cannot be valued, because the EIP-712 domain names no chain",
-      "无法为{0}估值，因为 EIP-712 签名域未指定链"
-    ],
-    ["{asset} is not in assets.toml", "{0}不在 assets.toml 中"],
-    ["the {clause} in {name} is more than a rule can express", "以 {1} 计的{0}超出规则能表示的范围"],
-    ["amount", "金额"],
-    ["fee", "手续费"],
-    ["the authorization moves nothing", "此授权不转移资产"],
-    ["two arguments of {code} have the same name", "{0} 有两个同名参数"],
-    ["the transaction contains no call", "交易不含调用"],
-    ["two of its values have the same name", "它有两个同名的值"],
-    ["the transfer has no accounts", "转账没有账户"],
-    [
-      "a closed token account may hold any amount of SOL, so it exceeds every limit on consolidations of SOL: send its SOL to the account's owner instead",
-      "关闭的代币账户可能持有任意数量的 SOL，因此超出所有 SOL 归集限额：请改为将其 SOL 转给账户的所有者"
-    ],
-    [
-      "the payment to this key's treasury address {code} is an ordinary payment, because it does not come from a deposit path in wallets.toml",
-      "付给此密钥的资金库地址 {0} 的款项算作普通付款，因为它不来自 wallets.toml 中的充值路径"
-    ],
-    [
-      "if this is a sweep of the deposit address {code}, name the treasury's path as a receiving path (--to-path)",
-      "如果这是对充值地址 {0} 的归集，请将资金库的路径指定为收款路径（--to-path）"
-    ],
-    ["the transaction has {codes}{more?}: {message}", "交易包含 {0}{1}：{2}"],
-    ["the transaction does nothing", "交易没有任何作用"],
-    [
-      "closing a token account sends all of its SOL to {code}, and the amount is unknown: send it to the account's owner, or from a deposit path to a treasury path",
-      "关闭代币账户会将其全部 SOL 转给 {0}，金额未知：请转给账户的所有者，或从充值路径转到资金库路径"
-    ],
-    [
-      "the payee {code} has no private key: if it is a token account, the funds would be lost; if it is a program's address, permit the payment with a rule that {clause}, or name the address under `program_owners` in networks.toml",
-      "收款方 {0} 没有私钥：如果它是代币账户，资金将丢失；如果它是程序地址，请用{1}的规则允许此付款，或将地址列入 networks.toml 的 program_owners"
-    ],
-    ["has @approvals or reads `context.tx.to_program`", "带 @approvals 或读取 context.tx.to_program "],
-    ["reads `context.tx.to_program`", "读取 context.tx.to_program "],
-    ["the file has no transfers", "文件中没有转账"],
-    ["use the same identifier as the policy", "请使用与策略相同的标识"],
-    [
-      "limit `{quoted}` depends on the account, and `{quoted}` may have another identifier: {message}",
-      "限额 {0} 按账户计算，而 {1} 可能有其他标识：{2}"
-    ],
-    ["the policy has too many names for the account `{quoted}`", "策略中账户 {0} 的名称过多"],
-    ["in the policy, {message}", "在策略中，{0}"],
-    ["use the same identifier in the file and in the policy", "请在文件和策略中使用相同的标识"],
-    ["`{quoted}` may be the account `{quoted}` that the policy names: {message}", "{0} 可能是策略中的账户 {1}：{2}"],
-    ["no specific network", "未指定的网络"],
-    [
-      "key {name} belongs to {code} (networks.toml), and this is for {message}",
-      "密钥 {0} 属于 {1}（networks.toml），而此请求针对 {2}"
-    ],
-    ["its blockhash would expire first: build it with a durable nonce", "其区块哈希会先过期：请使用持久 nonce 构建"],
-    ["the transaction expired at {time}", "交易已于 {0} 过期"],
-    [
-      "the transaction expires at {time}, more than 24 hours from now: set an earlier `expiration`",
-      "交易于 {0} 过期，距今超过 24 小时：请设置更早的 expiration"
-    ],
-    [
-      "it expires at {time}: build it with a later `expiration`, up to 24 hours ahead",
-      "它将于 {0} 过期：请用更晚的 expiration 构建，最多 24 小时之后"
-    ],
-    ["the transaction needs approval, and {message}", "交易需要审批，而{0}"],
-    [
-      "the transfer says that {code} has {id} decimals, and assets.toml says {id}",
-      "转账声明 {0} 有 {1} 位小数，而 assets.toml 中为 {2} 位"
-    ],
-    [
-      "the owner of token account {code} is unknown: name it as a payee of the request (--payee), let the transaction create it if it is missing, or put it {clause}",
-      "代币账户 {0} 的所有者未知：请将其指定为请求的收款方（--payee）、让交易在账户不存在时创建它，或将其{1}"
-    ],
-    ["into a list", "加入名单"],
-    ["into a list that a permit requires", "加入某条允许规则所要求的名单"],
-    [
-      "the payee {code} has no private key: if it is a token account, the tokens would be lost; if it is a program's address, name it under `program_owners` in networks.toml",
-      "收款方 {0} 没有私钥：如果它是代币账户，代币将丢失；如果它是程序地址，请将其列入 networks.toml 的 program_owners"
-    ],
-    ["wallets would not find the coins that go to {code}, because {message}", "钱包将无法发现付给 {0} 的资金，因为{1}"],
-    [
-      "the {clause} is {code} {feeUnit}, which exceeds the maximum of {code} (`{name}` in networks.toml)",
-      "{0}为 {1} {2}，超过上限 {3}（networks.toml 中的 {4}）"
-    ],
-    [
-      "the fee, with its `fee_limit`, is {id} sun, which exceeds the maximum of {id} (`max_fee` in networks.toml)",
-      "手续费（含 fee_limit）为 {0} sun，超过上限 {1}（networks.toml 中的 max_fee）"
-    ],
-    ["fee rate", "费率"],
-    [
-      "the {signerRole} {code} is not at any signing path: give its path (--signer), or if it belongs to a third party, list it under `sponsors` in networks.toml",
-      "{0} {1} 不在任何签名路径上：请指定其路径（--signer）；如果它属于第三方，请将其列入 networks.toml 的 sponsors"
-    ],
-    ["the request takes more than limit `{quoted}` ever allows", "请求超过限额 {0} 的总额度"],
-    [
-      "limit `{quoted}` counts amounts, and what the request moves is not known; a limit for action `sign` alone would not match",
-      "限额 {0} 按金额计算，而此请求转移的资产未知；仅针对操作 sign 的限额不会匹配它"
-    ],
-    [
-      "the request counts against more than {id} limit buckets, the maximum under this bundle's edition; with limit `{quoted}` and the others that match, {id} payees fit into one request, so split it",
-      "请求涉及的限额计数项超过 {0} 个（此策略包 edition 的上限）；按限额 {1} 及其他匹配的限额，一个请求最多容纳 {2} 个收款方，请拆分"
-    ],
-    ["the request has none", "请求未附带评估"],
-    [
-      "the request has none; it has one from `{quoted}`, which is not listed in sources.toml",
-      "请求未附带其评估；附带的评估来自 {0}，而它未列入 sources.toml"
-    ],
-    [
-      "it is not signed by any of the provider's keys in sources.toml",
-      "评估未由 sources.toml 中该服务商的任何密钥签名"
-    ],
-    ["it is about another request", "评估针对的是其他请求"],
-    ["sources.toml does not admit its model `{quoted}`", "sources.toml 不允许其模型 {0}"],
-    [
-      "its score or verdict is missing, or is not allowed by sources.toml",
-      "其评分或结论缺失，或不被 sources.toml 允许"
-    ],
-    ["it expired at {time}", "评估已于 {0} 过期"],
-    ["a statement of source `{quoted}` is needed: {message}", "需要风控服务商 {0} 的评估：{1}"]
-  ],
-  asset: [
-    ["the native coin of `{quoted}`", " {0} 的原生币"],
-    ["{contractKind} {code} of `{quoted}`", " {2} 上的{0} {1} "],
-    ["{contractKind} {code}", "{0} {1} "]
-  ],
-  contractKind: [
-    ["token contract", "代币合约"],
-    ["NFT contract (`items = true`)", " NFT 合约（items = true）"]
-  ],
-  more: [[", and more", " 等"]],
-  feeUnit: [
-    ["satoshis per virtual byte", "sat/vB"],
-    ["satoshis", "聪"],
-    ["{name}", "{0}"]
-  ],
-  signerRole: [
-    ["fee payer", "手续费支付方"],
-    ["nonce's authority", "nonce 授权方"]
-  ]
-};
-
 // src/text/decoders/solana.ts
 var solana = {
   solana: [
-    ["Solana: {message}", "Solana：{0}"],
     ["advances the nonce account {account}, with the authority {account}", "推进 nonce 账户 {0}，授权方为 {1}"],
     ["delegates {account} to the vote account {account}", "将 {0} 委托给投票账户 {1}"],
     ["deactivates {account}", "停用质押账户 {0}"],
@@ -5533,36 +4789,6 @@ var solana = {
     ["{appointment}, and {account} its staker{lockup?}", "{0}，并将 {1} 设为其质押授权方{2}"],
     ["{appointment}", "{0}"],
     ["sends {sol} from {account} to {account}", "将 {0} 从 {1} 转给 {2}"],
-    [
-      "the content is not a valid protobuf SolanaTransaction: {message}",
-      "内容不是有效的 protobuf SolanaTransaction：{0}"
-    ],
-    [
-      "the content is not a legacy or version 0 transaction or message of at most {id} bytes with its signatures; it may be truncated or have trailing bytes",
-      "内容不是含签名不超过 {0} 字节的传统或版本 0 交易或消息；可能被截断，或末尾有多余字节"
-    ],
-    [
-      "messages of version 1 (SIMD-0385) are not signed; build a legacy one, or one of version 0",
-      "不签署版本 1 的消息（SIMD-0385）；请构建传统或版本 0 的消息"
-    ],
-    ["the message lists the account {code} twice", "消息重复列出了账户 {0}"],
-    [
-      "the signature of {code} does not verify; it may be for an earlier form of the transaction",
-      "{0} 的签名未通过验证；它可能针对修改前的交易"
-    ],
-    [
-      "`{quoted}` is not a valid Solana address: it must be 32 bytes in Base58, which is case-sensitive",
-      "{0} 不是有效的 Solana 地址：必须是 Base58 编码的 32 字节，区分大小写"
-    ],
-    [
-      "the key's address at {code}, {code}, is not among the transaction's signers; name the paths that sign with --signer, and a path that only receives with --to-path",
-      "密钥在路径 {0} 的地址 {1} 不是交易的签名者；请用 --signer 指定签名路径，用 --to-path 指定仅收款的路径"
-    ],
-    [
-      "the transaction neither transfers to nor creates the associated token account of the payee {code}, whom the request names",
-      "交易既未向请求指定的收款方 {0} 的关联代币账户转账，也未创建该账户"
-    ],
-    ["an off-chain message must be UTF-8 text of less than 64 KiB", "链下消息必须是小于 64 KiB 的 UTF-8 文本"],
     ["nodes do not decode instruction {id}, {code}", "节点不解析指令 {0}（{1}）"],
     [
       "instruction {id} calls the program {code}, which may do anything with its signers",
@@ -5661,51 +4887,9 @@ var solana = {
 // src/text/decoders/tron.ts
 var tron = {
   tron: [
-    ["Tron: {message}", "Tron：{0}"],
     ["{name} pays {code} {id} units of the TRC-10 token {text}", "{0} 向 {1} 支付 {2} 个最小单位的 TRC-10 代币 {3}"],
     ["{tronEffect}{callValue?}{callToken?}{foreign?}{permission?}{memo?}", "{0}{1}{2}{3}{4}{5}"],
-    ["an address of 21 bytes that begins with 0x41", "以 0x41 开头的 21 字节地址"],
-    ["at least 1000000 (1 TRX)", "不小于 1000000（1 TRX）的数"],
-    ["BANDWIDTH or ENERGY", " BANDWIDTH 或 ENERGY"],
-    ["another account than `owner_address`", " owner_address 以外的账户"],
-    [
-      "the content is not the protobuf `raw_data` of a transaction; it may be truncated, or be JSON, hex or a whole Transaction: send the bytes of `raw_data_hex`",
-      "内容不是交易的 protobuf raw_data；可能被截断，或是 JSON、十六进制或完整的 Transaction：请发送 raw_data_hex 的字节"
-    ],
-    [
-      "`{quoted}` has an unknown field, an unused one (auths, scripts, provider, ContractName), or fields that are repeated or out of order; build the transaction with a Tron library",
-      "{0} 含有未知字段、未使用的字段（auths、scripts、provider、ContractName），或字段重复、顺序有误；请用 Tron 库构建交易"
-    ],
-    [
-      "the transaction has {id} contracts, but Tron accepts exactly one; build one transaction for each",
-      "交易有 {0} 个合约，但 Tron 只接受一个；请为每个合约单独构建交易"
-    ],
-    [
-      "the contract has the type {code}, which does not match its type URL `{quoted}`",
-      "合约类型为 {0}，与其类型 URL {1} 不符"
-    ],
-    [
-      "the transaction needs a recent reference block: `ref_block_bytes` of 2 bytes and `ref_block_hash` of 8",
-      "交易需要近期的引用区块：2 字节的 ref_block_bytes 和 8 字节的 ref_block_hash"
-    ],
-    ["{clause} has {id} bytes, but at most {id} fit", "{0}有 {1} 字节，但上限为 {2}"],
-    [
-      "the transaction's owner is {code}, but the key's address at {code} is {code}; give the owner's path (--path). Signing for another account, as one signer of a multi-signature account, is not supported",
-      "交易的所有者是 {0}，但密钥在路径 {1} 的地址是 {2}；请指定所有者的路径（--path）。不支持作为多签账户的签名者为其他账户签名"
-    ],
-    [
-      "`{quoted}` is not a Tron address: 34 case-sensitive characters that begin with T and have a checksum",
-      "{0} 不是 Tron 地址：应为以 T 开头、带校验和的 34 个字符，区分大小写"
-    ],
-    ["only transactions are signed, not messages", "只签署交易，不签署消息"],
-    [
-      "the message is a transaction, so the signature could move the key's funds; sign it as a transaction, with a key for transactions",
-      "消息是一笔交易，签名可能转走密钥的资金；请用交易签名密钥将其作为交易签署"
-    ],
-    ["the call has no `fee_limit`, so it will run out of energy", "调用没有 fee_limit，将耗尽能量"],
-    ["the memo", "附言"],
-    ["greater than 0", "正数"],
-    ["0 or more", "非负数"]
+    ["the call has no `fee_limit`, so it will run out of energy", "调用没有 fee_limit，将耗尽能量"]
   ],
   tronEffect: [
     ["{name} calls {name} of {code}{tronArguments?}", "{0} 调用 {2} 的 {1}{3}"],
@@ -5768,103 +4952,8 @@ var tron = {
   memo: [[", with the memo: {text}", "，附言：{0}"]]
 };
 
-// src/text/decoders/typed-data.ts
-var typedData = {
-  typedData: [
-    ["typed data: {message}", "结构化数据：{0}"],
-    ["line {id}, column {id}: {message}", "第 {0} 行第 {1} 列：{2}"],
-    ['{code} is a curly quote; write " in its place', '{0} 是弯引号；请改为 "'],
-    ["the text ends too early; it may be truncated", "文本提前结束，可能被截断"],
-    [
-      "keys and strings must be in double quotes; in Python, use json.dumps",
-      "键和字符串必须用双引号；在 Python 中请使用 json.dumps"
-    ],
-    ["unexpected character (U+{name})", "意外的字符（U+{0}）"],
-    [
-      "the name, version or salt of its domain is not that of a Safe or an EntryPoint",
-      "其签名域的名称、版本或盐值与 Safe 或 EntryPoint 不符"
-    ],
-    [
-      "a domain may have only name, version, chainId, verifyingContract and salt",
-      "签名域只能包含 name、version、chainId、verifyingContract 和 salt"
-    ],
-    ["the JSON cannot be read: {message}", "无法读取 JSON：{0}"],
-    [
-      "typed data is an object with `types`, `primaryType`, `domain` and `message`, and there is neither `types` nor `domain`",
-      "结构化数据应是包含 types、primaryType、domain 和 message 的对象，但 types 和 domain 都缺失"
-    ],
-    ["`{quoted}` is called `{quoted}` in typed data; give it that name", "{0} 在结构化数据中称为 {1}；请改用该名称"],
-    ["`{quoted}` is declared as {quoted}; it must be {message}", "{0} 被声明为 {1}；必须是 {2}"],
-    ["`{quoted}` is {jsonValue}; it must be {message}", "{0} 是{1}；必须是{2}"],
-    ["`{quoted}` is missing", "缺少 {0}"],
-    [
-      "`{quoted}` is not declared in any type, so it would not be signed; correct its name, or remove it if unneeded",
-      "{0} 未在任何类型中声明，不会被签名；请更正名称，不需要则删除"
-    ],
-    [
-      "`{quoted}` is not declared in types.EIP712Domain; declare it there if the contract's domain has it",
-      "{0} 未在 types.EIP712Domain 中声明；如果合约的签名域包含它，请在其中声明"
-    ],
-    ["type `{quoted}` is not defined", "类型 {0} 未定义"],
-    ["`{quoted}` is not valid in a type definition: {message}", "{0} 在类型定义中无效：{1}"],
-    [
-      "primaryType must be a type of the message, not EIP712Domain",
-      "primaryType 必须是消息的类型，不能是 EIP712Domain"
-    ],
-    [
-      "`primaryType` is missing, and the message may be any of {text}; name its type",
-      "缺少 primaryType，消息可能是 {0} 中的任何一种；请指定其类型"
-    ],
-    [
-      "`message` and `value` are both present; remove the one that is not to be signed",
-      "message 和 value 同时存在；请删除不需要签名的一个"
-    ],
-    ["more than {id} {message}", "超过 {0} 个{1}"],
-    ["types", "类型"],
-    ["values", "值"],
-    ["an object of type {code}", "类型为 {0} 的对象"],
-    ["a list of {id}", "含 {0} 项的列表"],
-    ["a list", "列表"],
-    ["bytes of values with their paths", "字节的值及其路径"],
-    ["bool: true or false, without quotes", " bool：true 或 false，不带引号"],
-    [
-      "address: 0x and 40 hex digits, with the EIP-55 checksum if both cases are used",
-      " address：0x 加 40 位十六进制数，大小写混用时须符合 EIP-55 校验和"
-    ],
-    ["string: text in quotes", " string：带引号的文本"],
-    ["bytes: 0x and two hex digits for each byte, in quotes", " bytes：0x 加每字节两位十六进制数，带引号"],
-    ["bytes{id}: 0x and {id} hex digits, in quotes", " bytes{0}：0x 加 {1} 位十六进制数，带引号"],
-    [
-      "uint{id}: a non-negative whole number, with all of its digits and in quotes",
-      " uint{0}：非负整数，写出全部数位并带引号"
-    ],
-    ["int{id}: a whole number, with all of its digits and in quotes", " int{0}：整数，写出全部数位并带引号"],
-    ["an object", "对象"],
-    ["a string", "字符串"],
-    ["key `{quoted}` appears twice", "键 {0} 出现了两次"],
-    ["it is not a valid struct name", "不是有效的结构体名称"],
-    [
-      "wallets hash a name with a colon inconsistently when other types are present; choose another name",
-      "存在其他类型时，各钱包对含冒号名称的哈希不一致；请改用其他名称"
-    ],
-    ["the member name is invalid or duplicated", "成员名称无效或重复"],
-    [
-      "wallets interpret it inconsistently; specify the bit width, as in uint256",
-      "各钱包的解释不一致；请指定位宽，如 uint256"
-    ],
-    ["it is not an EIP-712 type", "不是 EIP-712 类型"]
-  ],
-  jsonValue: [
-    ["a number that JSON parsers may round", "可能被 JSON 解析器舍入的数字"],
-    ["a list of {id}", "含 {0} 项的列表"],
-    ["an object", "对象"],
-    ['"{quoted}"', ' "{0}"'],
-    ["{code}", " {0}"]
-  ]
-};
-
 // src/approvals/messages.ts
-var GROUPS = { tron, bitcoin, content, evm, typedData, paymentFiles, solana, policy: policy2, compound };
+var GROUPS = { tron, bitcoin, evm, solana, compound };
 var MESSAGE_RULES = Object.keys(GROUPS);
 var messages = new Grammar(Object.assign({}, ...Object.values(GROUPS)));
 var translateMessages = (phrase) => phrase.flatMap((part) => {
@@ -5898,7 +4987,7 @@ var FORMATS = {
   unixTime: (text) => formatTime(Number(text) * 1e3)
 };
 var MONOSPACED = ["address", "payee", "token", "code", "path", "url", "fieldPath", "codes", "signature"];
-var ISOLATED = ["text", "quoted", "policyName", "finalPolicyName", "day"];
+var ISOLATED = ["text", "policyName", "finalPolicyName", "day"];
 var format = ({ kind, text }) => FORMATS[kind]?.(text) ?? text;
 var english = (text) => h("bdi", { lang: "en" }, text);
 function renderPart(part) {
@@ -5959,10 +5048,10 @@ function state(entry) {
 function payee(entry) {
   const first = entry.payments[0] ?? entry.allowances[0];
   if (!first) return userText(actionWords(entry));
-  const name = first.payee ? userText(first.payee) : code(checksummed(first.address));
-  if (entry.payment_count === 0) return [t("activityAllowanceFor"), " ", name];
+  const name2 = first.payee ? userText(first.payee) : code(checksummed(first.address));
+  if (entry.payment_count === 0) return [t("activityAllowanceFor"), " ", name2];
   const others = entry.payment_count - 1;
-  return [name, others > 0 && [" ", h("span", "soft nowrap", t("activityAndMore", count(others)))]];
+  return [name2, others > 0 && [" ", h("span", "soft nowrap", t("activityAndMore", count(others)))]];
 }
 function paymentRow(entry) {
   const totals2 = amounts(entry).map((total) => h("div", "", userText(total)));
@@ -6172,7 +5261,7 @@ function withBar(label, value, max) {
 function counts({ id, columns: columns2, rows, bars }) {
   const max = id === "limits" ? 100 : largest(rows.map((row3) => row3[bars ?? 0] ?? ""));
   const cell = (text, column2) => column2 === 0 ? text : column2 === bars ? withBar(groupDigits(text), text, max) : groupDigits(text);
-  return [columns2.map((name, column2) => [name, column2 === 0 ? "" : "number"]), rows.map((row3) => row3.map(cell))];
+  return [columns2.map((name2, column2) => [name2, column2 === 0 ? "" : "number"]), rows.map((row3) => row3.map(cell))];
 }
 function payments2({ columns: columns2, codes }) {
   const max = /* @__PURE__ */ new Map();
@@ -6186,7 +5275,7 @@ function payments2({ columns: columns2, codes }) {
     withBar(userText(money({ amount: amount2, asset })), amount2, max.get(asset) ?? 0)
   ];
   const [tenant = "", key = "", ...others] = columns2;
-  return [[key, tenant, ...others].map((name, column2) => [name, column2 < 4 ? "" : "number"]), codes.map(row3)];
+  return [[key, tenant, ...others].map((name2, column2) => [name2, column2 < 4 ? "" : "number"]), codes.map(row3)];
 }
 function denials({ columns: columns2, codes }) {
   const max = largest(codes.map((row4) => row4[3] ?? ""));
@@ -6267,14 +5356,14 @@ function reports() {
   const generate = async () => {
     const period = { since: since.valueAsNumber, until: until.valueAsNumber + DAY_MS2, language };
     const title3 = t("reportTitle", [since, until].map((day2) => PERIOD_FORMAT.format(day2.valueAsNumber)).join(" – "));
-    const name = `tally-report-${since.value}.html`;
+    const name2 = `tally-report-${since.value}.html`;
     const showProgress = (remaining) => statusArea.show("soft", t("indexing", count(remaining)));
     const { report: report2 } = await callWhenIndexed("report", period, showProgress);
     const save2 = async () => {
       const body = { report: period, meanings: language === "en" ? {} : meanings(report2.tables) };
       const { html } = await callWhenIndexed("report_file", body, showProgress);
       fill(statusArea.element);
-      download(name, "text/html", [html]);
+      download(name2, "text/html", [html]);
     };
     const buttons = h(
       "span",
@@ -6323,7 +5412,7 @@ async function sign(session, type2, payloads, ids = session.me.passkeys.map((ite
     session.me.trial ? session.me.person : void 0
   );
 }
-var send = (name, payloads, proof) => call(name, { payloads: payloads.map(toBase64), touch: proof });
+var send = (name2, payloads, proof) => call(name2, { payloads: payloads.map(toBase64), touch: proof });
 async function create(nodeInfo, person) {
   const publicKey = {
     challenge: random(32),
@@ -6342,7 +5431,7 @@ async function create(nodeInfo, person) {
 }
 
 // src/payloads.ts
-var type = (name) => `application/vnd.tally.${name}.v1+protobuf`;
+var type = (name2) => `application/vnd.tally.${name2}.v1+protobuf`;
 var APPROVAL = type("approval");
 var CANCELLATION = type("cancellation");
 var INTENT = type("intent");
@@ -6423,9 +5512,9 @@ var HEADLINE_MAX_CHARS = 200;
 var isLong = (headline) => headline.text.length > HEADLINE_MAX_CHARS;
 var quorums = (all) => formatList(all.map(({ persons, group }) => t("quorum", persons, group)));
 var stillNeeded = ({ needs }) => formatList(needs.map((paths) => paths.map((path) => quorums(path.missing)).join(t("or"))));
-function payeeName({ name, claimedName, isOwnAddress }) {
+function payeeName({ name: name2, claimedName, isOwnAddress }) {
   const fromFile = claimedName && h("div", "", h("span", "soft", t("approvalNameInFile")), userText(claimedName));
-  if (name) return [h("div", "", h("strong", "", userText(name))), fromFile];
+  if (name2) return [h("div", "", h("strong", "", userText(name2))), fromFile];
   return fromFile || h("div", "soft", t(isOwnAddress ? "approvalOwnAddress" : "unnamed"));
 }
 var remarks = (payment) => payment.remarks.map((remark) => hint(renderLine(remark)));
@@ -6474,8 +5563,8 @@ function facts(request3, text) {
   const { client, key, headline, payments: payments3, lines } = text;
   const ofKind = (kind) => lines.filter((line) => line.kind === kind);
   const hasCalls = lines.some((line) => line.text.startsWith("the Safe calls "));
-  const warnings3 = new Set(hasCalls ? [] : [...warningLines(text, "bad"), ...warningLines(text, "warn")]);
-  const details2 = lines.filter((line) => !PLACED.includes(line.kind) && !warnings3.has(line));
+  const warnings2 = new Set(hasCalls ? [] : [...warningLines(text, "bad"), ...warningLines(text, "warn")]);
+  const details2 = lines.filter((line) => !PLACED.includes(line.kind) && !warnings2.has(line));
   const tokens = new Map(payments3.flatMap(({ token }) => token ? [[token.contract, token.symbol]] : []));
   const approvers = formatList(request3.asked.filter((person) => !request3.approved.includes(person)));
   const limits = request3.limits.filter((limit) => remainingAfter(limit) >= 0n);
@@ -6501,7 +5590,7 @@ function unsignedFacts(request3) {
   const text = parseUnsigned(request3);
   const red = warningLines(text, "bad");
   const amber = warningLines(text, "warn");
-  const warnings3 = /* @__PURE__ */ new Set([...red, ...amber]);
+  const warnings2 = /* @__PURE__ */ new Set([...red, ...amber]);
   return request3.unsigned_facts && h(
     "section",
     "unsigned",
@@ -6509,7 +5598,7 @@ function unsignedFacts(request3) {
     hint(t("approvalUnsignedWhy")),
     red.length > 0 && notice("bad", each(red)),
     amber.length > 0 && notice("warn", each(amber)),
-    each(text.lines.filter((line) => !warnings3.has(line))),
+    each(text.lines.filter((line) => !warnings2.has(line))),
     text.payments.length > 0 && paymentList(text.payments)
   );
 }
@@ -6670,8 +5759,785 @@ function pendingDetail(session, request3) {
   );
 }
 
+// src/text/coded/bitcoin.ts
+var bitcoin2 = {
+  BadPsbt: "{part}{fault}",
+  "PsbtFault.Magic": "内容不以字节 psbt 和 0xff 开头；请先解码 Base64 或十六进制",
+  "PsbtFault.TooLarge": "文件超过 {max} MiB（可容纳 500 个前序交易为 30 KB 的输入）；请减少每笔交易的输入，或删除前序交易的见证数据",
+  "PsbtFault.TooLargeForEdition": "文件超过 {max} MiB；请减少每笔交易的输入，或使用 edition = 3 的策略包（允许 {later_max} MiB）",
+  "PsbtFault.NeedsEditionThree": "{what}需要 edition = 3 的策略包",
+  "PsbtFault.TooManyRecords": "文件的记录或派生路径过多，超出任何钱包所需；请减少每笔交易的收款方",
+  "PsbtFault.Truncated": "文件被截断，或长度字段有误；请重新导出",
+  "PsbtFault.TrailingBytes": "末尾有 {count} 个多余字节；请重新导出，不要用文本编辑器保存二进制文件",
+  "PsbtFault.Duplicate": "类型为 0x{kind} 的字段出现了两次",
+  "PsbtFault.Field": "类型为 0x{kind} 的字段不符合 BIP-174、BIP-370 或 BIP-371 对此 PSBT 版本的规定",
+  "PsbtFault.Missing": "缺少类型为 0x{kind} 的字段",
+  "PsbtFault.Version": "不支持版本 {version}；请使用版本 0 或 2",
+  "PsbtFault.Unsupported": "含有不支持的字段：{what}",
+  "PsbtFault.Empty": "交易至少需要一个输入和一个输出",
+  "PsbtFault.TooManyInputs": "有 {count} 个输入，但比特币节点转发的交易最多容纳 1738 个 P2TR、1469 个 P2WPKH、1098 个 P2SH-P2WPKH 或 675 个 P2PKH 输入；请拆分为多笔交易",
+  "PsbtFault.TooManyInputsForEdition": "有 {count} 个输入，但上限为 {SIGNATURES_MAX}；请拆分为多笔交易，或使用 edition = 3 的策略包（上限与比特币节点的转发上限相同）",
+  "PsbtFault.TooHeavyUnsigned": "交易超过比特币节点的转发上限 {max} 虚拟字节（约 3200 个 P2WPKH 输出或 1469 个 P2WPKH 输入）；请拆分为多笔交易",
+  "PsbtFault.TooHeavy": "签名后的交易将有 {virtual_bytes} 虚拟字节，但比特币节点对{what}的转发上限为 {max}：输出不变时，{inputs} 个输入中只能容纳前 {fit} 个；请拆分为多笔交易",
+  "PsbtFault.TooSmall": "交易不含见证数据时不足 {BASE_BYTES_MIN} 字节，比特币节点不会转发；请添加一个输出",
+  "PsbtFault.ParentVersion": "它花费版本 {parent} 交易的锚点输出，而两笔交易都是或都不是版本 3 时，比特币节点才会转发；请使用版本 {parent}",
+  "PsbtFault.TransactionVersion": "交易版本为 {version}；比特币节点只转发版本 1 至 3",
+  "PsbtFault.LockTimes": "部分输入要求按区块高度锁定，另一些要求按时间锁定（BIP-370）",
+  "PsbtFault.DuplicateInput": "它与前面的输入花费同一个 UTXO；请删除重复的输入",
+  "PsbtFault.Amount": "有金额超过 2100 万比特币，或有输入金额为零且没有普通的前序交易",
+  "PsbtFault.Overspent": "输出总额大于输入总额",
+  "PsbtFault.Final": "已经最终化；请发送钱包最终化之前的 PSBT",
+  "PsbtFault.PayJoin": "输入 {input} 属于他人：不签署 PayJoin；请发送原始付款",
+  "PsbtFault.OnlyAnchors": "所有输入都是无需签名的锚点输出；请添加此密钥的 UTXO 来支付手续费",
+  "PsbtFault.MissingUtxo": "缺少 UTXO 的金额；请让钱包添加前序交易（non_witness_utxo）",
+  "PsbtFault.UnprovenAmount": "缺少前序交易（non_witness_utxo），虚假金额可能使资金被当作手续费耗尽；请让钱包添加（Bitcoin Core：utxoupdatepsbt）",
+  "PsbtFault.TxidMismatch": "前序交易不是此输入花费的交易：ID 不同",
+  "PsbtFault.NoSuchOutput": "它花费前序交易的输出 {index}，但该交易只有 {outputs} 个输出",
+  "PsbtFault.UtxoMismatch": "witness_utxo 与前序交易中的金额或脚本不符",
+  "PsbtFault.ScriptMismatch": "赎回脚本或见证脚本缺失，或不是锁定该 UTXO 的脚本；请让钱包添加 redeemScript（P2SH）和 witnessScript（P2WSH）",
+  "PsbtFault.UnknownScript": "只签署使用压缩公钥的 P2WPKH、P2SH-P2WPKH、P2PKH、P2TR 或普通多签脚本，而它不是；请删除此输入",
+  "PsbtFault.Sighash": "它要求签名哈希类型 0x{kind}，他人可借此事后修改交易；只签署 SIGHASH_ALL 和 SIGHASH_DEFAULT",
+  "PsbtFault.CosignerSignature": "共同签名者的签名未通过 SIGHASH_ALL 验证；它可能针对修改前的交易",
+  "PsbtFault.FalseChange": "它被标记为此密钥的找零，但付给的脚本不属于此密钥；{advice}",
+  "PsbtFault.LostChange": "此输出付给此密钥的路径 {path:code}，账户 {account:code} 的钱包无法发现它：找零应付给 {account:code}/1/i，i 最大为 {INDEX_MAX}。如果资金属于其他账户，请将该账户作为请求的路径。如需付给此路径，请使用 edition = 3 的策略包，并在 wallets.toml 中声明该路径或调高 max_index",
+  "PsbtFault.Dust": "{amount} 聪属于粉尘，只有作为零手续费交易的唯一粉尘输出，比特币节点才会转发；请至少支付 {min}",
+  "PsbtFault.Burn": "它在 OP_RETURN 输出中销毁 {amount} 聪",
+  "PsbtFault.NoReplacement": "它没有花费被替换交易的 UTXO {coin:code}，两笔交易可能都上链；请保留原交易的全部输入",
+  "ForeignCoin.Scheme": "签名方案为 {scheme} 的密钥不能花费此类 UTXO：Taproot UTXO 需要 Taproot 密钥，其余需要 ECDSA 密钥。请为每个密钥单独构建交易",
+  "ForeignCoin.NoChildren": "UTXO 不在此密钥的地址上，而 HSM 密钥没有子密钥；请只花费它自己的 UTXO",
+  "ForeignCoin.NoKeyPath": "输入没有派生路径：请添加 {field}，或用 --path 指定 UTXO 地址的路径。如果它属于他人，请删除此输入",
+  "ForeignCoin.OtherAccount": "UTXO 位于此密钥的路径 {path:code}，不在请求的路径 {account:code} 之下；请用 --path 指定包含所有输入的路径，或删除此输入",
+  "ForeignCoin.OtherScript": "其派生路径指向此密钥的 {path:code}，但 UTXO 并非由该密钥锁定；请更正路径，带脚本的 Taproot UTXO 请添加 tapMerkleRoot",
+  "ForeignCoin.WrongPath": "其派生路径带有此密钥的指纹，但按该路径派生不出所声明的公钥；请更正路径。如果路径从密钥下的账户算起，请用 --path 指定该账户",
+  "ForeignCoin.OtherKey": "UTXO 属于其他密钥：其派生路径的指纹为 {stated:code}，而此密钥为 {own}。请用带有此密钥描述符的钱包，只花费此密钥的 UTXO。密钥下的账户请用 --path 指定",
+  "psbt.new_change_type": "找零使用各输入都没有的地址类型",
+  "psbt.ecdsa_change": "ECDSA 密钥不能花费 Taproot 输出，找零请用 P2WPKH、P2SH-P2WPKH 或 P2PKH",
+  "psbt.taproot_change": "Taproot 密钥只能花费 Taproot 输出，找零请用 P2TR",
+  "psbt.taproot_path": "请更正其 tapBip32Derivation，且找零不要带脚本树",
+  "psbt.multisig_path": "请更正其 bip32Derivation；多签还需添加 witnessScript 和 redeemScript（如有）",
+  "psbt.change_path": "请更正其 bip32Derivation，并检查构建 PSBT 的钱包",
+  "psbt.input": "输入 {index}：",
+  "psbt.output": "输出 {index}：",
+  "psbt.anchor_input": "花费锚点输出",
+  "psbt.silent_payments": "静默支付（BIP-375）",
+  "psbt.musig": "MuSig2（BIP-373）",
+  "psbt.message": "交易形式的消息（BIP-322）",
+  "psbt.empty_input": "花费锚点输出或其他零金额输出",
+  "psbt.transaction": "交易",
+  "psbt.truc_child": "花费未确认锚点输出的版本 3 交易",
+  "psbt.truc": "版本 3 交易",
+  "psbt.free_dust": "零手续费交易中的锚点输出或其他粉尘"
+};
+
+// src/text/coded/changes.ts
+var changes2 = {
+  "change.batch_contract": "{chain:code} 上的 {kind} 合约 {address:code}",
+  "change.added": "新增",
+  "change.removed": "移除",
+  "change.assets": "资产或其小数位数有变更",
+  "change.contracts": "合约或其 ABI 有变更",
+  "change.time_lock": "时间锁由 {from:duration}改为 {to:duration}",
+  "change.validity": "最长有效期由 {from:duration}改为 {to:duration}",
+  "change.edition": "策略格式由第 {from} 版改为第 {to} 版，这会影响请求的解析、限额计算和显示方式",
+  "change.aliases": "付款不再按以下其他账户标识检查：{accounts:code}",
+  "change.banks": "规则中出现的 BIC 有变更，这会改变 `context.payment.banks`",
+  "change.native_engine": "门限 ECDSA 由旧引擎切换到原生引擎；此变更无法撤销；密钥、地址和备份保持有效",
+  "change.legacy_engine": "门限 ECDSA 由原生引擎切换到旧引擎",
+  "change.batch_removed": "不再解析经由 {entry} 的批量交易",
+  "change.batch_added": "经由 {entry} 的批量交易将解析为付款",
+  "change.network": "密钥 {key} 的网络或网络设置有变更",
+  "change.paths": "密钥 {key} 的资金库路径或充值路径有变更",
+  "change.provider_added": "新增",
+  "change.provider_removed": "移除",
+  "change.provider_narrowed": "密钥或模型减少",
+  "change.provider_changed": "密钥、模型、评分或结论有变更",
+  "change.provider": "风控服务商 {name}：{description}",
+  "change.in_file": "{file}：{description}",
+  "change.of_item": "{file} {item}：{description}",
+  "change.right": "{client} 的{action:term}权",
+  "change.revokes": "{change}；可能收回以下权限：{rights}",
+  "change.more": "……",
+  "change.route": "令牌域 {domain} 的银行卡数据将发往 {url:code}",
+  "change.recipient": "导出的数据将加密给 {key}",
+  "change.destination_removed": "移除一个{kind:term}",
+  "change.destination_added": "新增一个{kind:term}：{to}",
+  "change.destination_changed": "{kind:term}有变更：{to}",
+  "change.protection_lost": "规则将拒绝此前允许的冻结或否决",
+  "change.entries": "{verb} {count} 项：{shown:code}",
+  "change.named_entry": "{address:code}（{name:name}）",
+  "rule.changed": "规则的效果、范围或条件有变更",
+  "rule.permit_added": "新增一条允许规则",
+  "rule.forbid_added": "新增一条禁止规则",
+  "rule.window": "审批时限由 {from:duration}改为 {to:duration}",
+  "rule.client_forbid_removed": "删除一条禁止规则，它仅适用于一并移除的客户端 {client}",
+  "rule.client_permit_removed": "删除一条允许规则，它仅适用于一并移除的客户端 {client}",
+  "rule.forbid_removed": "删除一条禁止规则",
+  "rule.fallible_removed": "删除一条求值可能出错的允许规则，而求值出错会使请求被拒绝",
+  "rule.permit_removed": "删除一条允许规则",
+  "rule.no_approvals": "无需审批",
+  "rule.quorum": "{group} 组 {needed} 人",
+  "rule.approvals": "所需审批由“{from}”改为“{to}”",
+  "limit.renamed": "限额换用新的 ID，因而重新开始计数",
+  "limit.grouping": "限额改按其他字段统计，因而重新开始计数",
+  "limit.smaller_unit": "限额改用更小的单位统计，因而重新开始计数",
+  "limit.symbol": "某项资产改用其他符号，该资产因而重新开始计数",
+  "limit.account_form": "新版策略格式对部分银行账户的识别方式不同，这些收款方因而重新开始计数",
+  "limit.removed_with_client": "删除一项限额，它仅适用于一并移除的客户端 {client}",
+  "limit.removed_with_route": "删除一项限额，它仅适用于一并移除的路由",
+  "limit.removed": "删除一项限额",
+  "limit.added": "新增一项限额",
+  "limit.larger_unit": "限额改用更大的单位统计；使用中的额度将暂时不可用，最长为一个时间窗口，除非为该限额换用新的 ID 并重新开始计数",
+  "limit.lower": "限额降低",
+  "limit.higher": "限额提高",
+  "limit.longer": "限额的时间窗口变长；除非为该限额换用新的 ID，否则使用中的额度将暂时不可用，最长为新旧窗口之差",
+  "limit.changed": "限额的范围或时间窗口有变更",
+  "payee.named": "{address:code} 命名为“{name:name}”",
+  "payee.unnamed": "{address:code} 不再有名称",
+  "payee.names": "收款方名称变更：{texts:clauses}",
+  "payee.address_added": "收款方“{name:name}”新增地址 {to:code}",
+  "payee.address_changed": "收款方“{name:name}”的地址由 {from:code} 改为 {to:code}",
+  "payee.more": "另有 {unreported} 个收款方的地址将变更",
+  "person.removed": "移除此用户",
+  "person.added": "新增此用户",
+  "person.operates": "开始操作客户端 {clients}，因而不能批准其请求",
+  "person.protects": "{description}，但可以其身份冻结、解冻、否决和取消",
+  "person.stops_operating": "不再操作客户端 {clients}，因而可以批准其请求",
+  "person.key_removed": "移除密钥 {key:code}",
+  "person.key_added": "新增密钥 {key:code}",
+  "group.removed": "删除此审批组",
+  "group.added": "新增审批组，成员：{names}",
+  "group.now": "现在",
+  "group.no_longer": "不再",
+  "group.device_bound": "此审批组{verb}要求使用设备绑定的通行密钥",
+  "group.left": "移出审批组：{names}",
+  "group.joined": "加入审批组：{names}",
+  "group.unbound": "{description}；此后 {names} 可用可同步的通行密钥审批或签署策略包",
+  "admin.removed": "移除此管理员",
+  "admin.added": "新增此管理员",
+  "admin.unset": "“未设置”",
+  "admin.needed": "须签署的管理员人数由 {from} 改为 {to}",
+  "console.still_signs": "时间锁结束前，该通行密钥仍然有效。如需立即禁止它审批和签署策略包，请先提交一个策略包，为它设置 `admin = false`，并将该用户移出所有审批组",
+  "console.rp_id": "`rp_id` 由 {from} 改为 {to}",
+  "console.needed": "通行密钥审批所需的控制台数量由 {before} 改为 {after}",
+  "console.url": "{verb}控制台地址 {url:code}",
+  "console.synced": "可同步",
+  "console.device_bound": "设备绑定",
+  "console.admin": "（可签署策略包）",
+  "console.passkey": "{verb}{kind}的通行密钥“{label:quoted}”{admin_note}；指纹：{words}",
+  "console.with_advice": "{text}；{STILL_SIGNS}",
+  "console.view": "{verb}查看权限：{view}",
+  "view.keys": "（仅限密钥 {keys}）",
+  "view.all_tenants": "所有租户的请求{keys}",
+  "view.tenants": "租户 {tenants} 的请求{keys}",
+  "view.rules": "策略页面",
+  "view.nodes": "运维页面",
+  "view.and": "{first}，以及{next}",
+  "view.sees": "{group} 组可查看{seen}",
+  "client.removed": "移除此客户端（{client}）",
+  "client.added": "新增此客户端（{client}）",
+  "client.no_groups": "无",
+  "client.summary": "租户：{tenant}；组：{groups}",
+  "client.tenant": "客户端由租户 {from} 移至租户 {tenant}",
+  "client.intent_key": "客户端的请求签名密钥有变更",
+  "client.tls_removed": "移除 TLS 密钥 {key:code}",
+  "client.tls_added": "新增 TLS 密钥 {key:code}",
+  "client.leaves": "客户端退出 {group} 组",
+  "client.joins": "客户端加入 {group} 组",
+  "node.removed": "移除此节点",
+  "node.added": "新增此节点",
+  "node.replaced": "更换此节点的机器",
+  "node.changed": "节点的地址、角色或 TLS 密钥有变更",
+  "node.tolerance": "投票的容错设置有变更",
+  "node.key_lost": "声明此密钥已丢失",
+  "node.cluster": "集群的名称、节点顺序或以往的投票节点有变更",
+  "ceremony.removed": "密钥 {key} 不再需要仪式，可签署规则允许的任何内容",
+  "ceremony.opened": "仪式结束前，密钥 {key} 只能签署试签消息",
+  "ceremony.added_closed": "密钥 {key} 只有确为这场已结束仪式的密钥时才能签名",
+  "ceremony.closed": "密钥 {key} 的仪式结束，该密钥可签署规则允许的任何内容",
+  "ceremony.closed_otherwise": "密钥 {key} 的仪式结束，【但所用的是另一份脚本】，该密钥可签署规则允许的任何内容",
+  "ceremony.script": "密钥 {key} 尚未结束的仪式改用另一份脚本",
+  "ceremony.reopened": "密钥 {key} 的仪式重新开始，原有的仪式记录作废",
+  "ceremony.changed": "密钥 {key} 的仪式脚本、仪式记录或密钥标识有变更",
+  "recipient.until": "，有效期至 {time:code}",
+  "recipient.key": "OpenPGP 密钥 {key:code}（用于令牌域 {domain}{until}）"
+};
+
+// src/text/coded/content.ts
+var content = {
+  "ChainError.Empty": "内容为空",
+  "ChainError.TxType": "内容以 0x{first_byte} 开头，不是已知的交易类型；请构建 EIP-1559（0x02）、EIP-2930（0x01）或传统 EIP-155 交易",
+  "ChainError.TxTooLarge": "交易有 {bytes} 字节，但链的转发上限为 {EVM_TRANSACTION_MAX_BYTES}（签名前）；请拆分批量交易：最多容纳 {BATCH_PAYMENTS_MAX} 笔原生币或 ERC-20 代币转账",
+  "ChainError.TypedDataTooLarge": "结构化数据有 {bytes} 字节，但上限为 {DISPLAY_MAX_BYTES}，Safe 交易或用户操作可另带 {SIGNED_MAX_BYTES} 字节的调用数据；请拆分批量交易：最多容纳 {BATCH_PAYMENTS_MAX} 笔原生币或 ERC-20 代币转账",
+  "ChainError.GasLimit": "Gas 上限为 {gas_limit}，但链 ID {chain_id} 最多接受 {GAS_LIMIT_MAX}（EIP-7825）；请使用链的 Gas 估算值，并拆分超出的批量交易",
+  "ChainError.NoReplayProtection": "不带 EIP-155 的传统交易可在任何链上重放，不予签署；请添加链 ID，或构建 EIP-1559 交易（类型 0x02）",
+  "ChainError.TxFields": "内容的 RLP 字段与该类型的未签名交易不符：EIP-1559 为九个，EIP-2930 为八个，传统交易为六个加链 ID 和两个零；请检查它是否已签名",
+  "ChainError.TxNotCanonical": "交易不是规范的 RLP 编码，或末尾有多余字节",
+  "ChainError.ChainMismatch": "内容针对链 ID {chain_id:code}，但请求指定的链是 {intent:code}",
+  "ChainError.KeyScheme": "签名方案为 {scheme} 的密钥不能为 EVM 链签名；请使用签名方案为 ecdsa-secp256k1 的密钥",
+  "ChainError.HsmKeyScheme": "签名方案为 {scheme} 的 HSM 密钥不能为 EVM 链签名；请使用签名方案为 ecdsa-secp256k1 的密钥",
+  "ChainError.TooLargeForEd25519": "Ed25519 密钥只能签署不超过 64 KiB 的文件；请使用签署文件哈希的 ECDSA 或 RSA 密钥",
+  "ChainError.HsmPath": "HSM 密钥不支持派生；请使用路径 m",
+  "ChainError.RawNeedsHsm": "签署原始摘要的密钥，用途必须是 raw，且位于 HSM 中或签名方案为 schnorr-secp256k1-taproot",
+  "ChainError.RawOutput": "Taproot 密钥的原始摘要必须为 32 字节且不全为零；输出带脚本时，其后须附 32 字节的默克尔根",
+  "ChainError.RawDigest": "原始摘要必须为 32 字节且不全为零",
+  "ChainError.Pkcs1Digest": "rsa-3072-pkcs1 密钥的原始摘要必须为 32、48 或 64 字节且不全为零",
+  "ChainError.RawList": "内容不是有效的 RawDigestList：{value:english}",
+  "ChainError.ListNeedsEdition": "一个请求包含多个摘要需要 edition = 2 的策略包；在此之前，每个请求请只发送一个摘要",
+  "ChainError.Entry": "摘要 {number}：{why}",
+  "ChainError.TooManySignatures": "请求需要 {count} 个签名，但上限为 {max}；请拆分为多个请求",
+  "ChainError.OutsideAccount": "派生路径 {path:code} 不在请求的路径 {account:code} 之下",
+  "ChainError.UnpaidReceiver": "交易没有向收款路径 {path:code} 的地址 {address:code} 付款；请更正路径（--to-path）或交易",
+  "ChainError.MessageForChain": "请求指定了链，但内容是消息；请将链留空",
+  "ChainError.SolanaTransaction": "内容是 Solana 交易，签名可能转走密钥的资金；请用交易签名密钥将其作为交易签署",
+  "ChainError.PaymentForChain": "请求指定了链，但内容是付款文件；请将链留空",
+  "ChainError.Payment": "付款文件：{value}",
+  "ChainError.TypedData": "结构化数据：{value:english}",
+  "ChainError.Psbt": "PSBT：{value}",
+  "ChainError.Solana": "Solana：{value}",
+  "ChainError.Tron": "Tron：{value}",
+  "ChainError.WalletNeedsEdition": "比特币和 Solana 需要 edition = 2 的策略包",
+  "ChainError.NeedsEditionThree": "Tron、收款路径、BIP-137 消息、测试消息和 JWT 需要 edition = 3 的策略包",
+  "ChainError.Bip137Scheme": "BIP-137 需要签名方案为 ecdsa-secp256k1 的密钥，且不支持 Taproot 地址；请用 BIP-322 消息证明 Taproot 地址",
+  "ChainError.TrialNeedsThreshold": "只有门限密钥能签署测试消息",
+  "ChainError.Trial": "测试消息需要 32 字节的仪式 ID，且不能带链或派生路径",
+  "ChainError.JwtAlgorithm": "令牌的 alg 为 {given}，但密钥使用 {key} 签名",
+  "ChainError.JwtNeedsHsm": "只有用途为 jwt 的 HSM 密钥能签署 JWT",
+  "ChainError.Network": "请求指定的链 {given:code} 不是 {main} 网络；主网是 {id:code}",
+  "ChainError.WalletScheme": "{main} 需要签名方案为 {schemes} 的密钥",
+  "ChainError.NeedsWallet": "解析比特币和 Solana 内容需要密钥的地址，因此必须连同密钥一起读取；这是程序缺陷",
+  "ChainError.StraySignature": "签名与内容不符：它针对其他字节，或由其他密钥生成；这是程序缺陷",
+  "ChainError.Address": "{given:code} 不是 EVM 地址：{why:english}",
+  "ChainError.PublicKey": "公钥不是 secp256k1 的 SEC1 点",
+  "ChainError.Signature": "r、s 或恢复 ID 超出范围，或 s 为高位值（EIP-2）",
+  "scheme.name": "{name}",
+  "scheme.either": "{first} 或 {second}",
+  "UnsupportedType.Blob": "不签署带 blob 的交易（EIP-4844，类型 0x03）；请用其他钱包发布 blob",
+  "UnsupportedType.SetCode": "不签署委托账户的交易（EIP-7702，类型 0x04）：受托代码可转走账户的全部资产；批量付款请使用 Disperse、Safe 或 ERC-4337 账户",
+  "UnsupportedType.Authorization": "不签署委托账户的授权（EIP-7702，前缀 0x05）：受托代码可转走账户的全部资产；批量付款请使用 Disperse、Safe 或 ERC-4337 账户",
+  "UnsupportedType.Arbitrum": "不签署 Arbitrum 的充值、可重试和内部交易（类型 0x64 至 0x6a）：它们由链创建；请签署对父链上 Arbitrum Inbox 合约的调用",
+  "UnsupportedType.ZkSync": "不签署 ZKsync 的 EIP-712 交易（类型 0x71），因此不支持代付和工厂依赖；密钥可签署该链的普通交易，手续费由自己的账户支付",
+  "UnsupportedType.Tempo": "不签署 Tempo 交易（类型 0x76），因此不支持其调用列表、手续费代币和代付；密钥可签署该链的普通交易，每笔一个调用",
+  "UnsupportedType.Celo": "不签署 Celo 的手续费币种交易（CIP-64，类型 0x7b；CIP-42，类型 0x7c）；密钥只能签署以 CELO 支付手续费的交易，账户须持有 CELO",
+  "UnsupportedType.Deposit": "不签署 OP Stack 充值交易（类型 0x7e）：它们由链创建；请签署对父链上跨链桥合约的调用",
+  "NotReadable.Digest": "32 字节的内容可能是摘要",
+  "NotReadable.NotUtf8": "不是 UTF-8（第 {at} 字节为 0x{byte}）",
+  "NotReadable.Wide": "不是 UTF-8，而是 UTF-16 或 UTF-32",
+  "NotReadable.Control": "含有控制字符（第 {at} 字节为 U+{code}）",
+  "NotReadable.Transaction": "{chains} 链会把它当作交易，并把签名当作发送该交易的授权",
+  "message.change_length": "请增加或删除一个词",
+  "message.save_as_utf8": "请保存为 UTF-8",
+  "message.remove_controls": "请删除这些字符",
+  "message.not_signed": "不签署此类链的交易",
+  "BadSolana.Content": "内容不是有效的 protobuf SolanaTransaction：{value:english}",
+  "BadSolana.Unreadable": "内容不是含签名不超过 {TRANSACTION_MAX_BYTES} 字节的传统或版本 0 交易或消息；可能被截断，或末尾有多余字节",
+  "BadSolana.VersionOne": "不签署版本 1 的消息（SIMD-0385）；请构建传统或版本 0 的消息",
+  "BadSolana.DuplicateAccount": "消息重复列出了账户 {account:code}",
+  "BadSolana.InvalidSignature": "{signer:code} 的签名未通过验证；它可能针对修改前的交易",
+  "BadSolana.Address": "{given:code} 不是有效的 Solana 地址：必须是 Base58 编码的 32 字节，区分大小写",
+  "BadSolana.NotASigner": "密钥在路径 {path:code} 的地址 {address:code} 不是交易的签名者；请用 --signer 指定签名路径，用 --to-path 指定仅收款的路径",
+  "BadSolana.PayeeMismatch": "交易既未向请求指定的收款方 {payee:code} 的关联代币账户转账，也未创建该账户",
+  "BadSolana.NotText": "链下消息必须是小于 64 KiB 的 UTF-8 文本",
+  "BadTron.Unreadable": "内容不是交易的 protobuf raw_data；可能被截断，或是 JSON、十六进制或完整的 Transaction：请发送 raw_data_hex 的字节",
+  "BadTron.NotCanonical": "{message:code} 含有未知字段、未使用的字段（auths、scripts、provider、ContractName），或字段重复、顺序有误；请用 Tron 库构建交易",
+  "BadTron.ContractCount": "交易有 {count} 个合约，但 Tron 只接受一个；请为每个合约单独构建交易",
+  "BadTron.TypeMismatch": "合约类型为 {number:code}，与其类型 URL {url:code} 不符",
+  "BadTron.ReferenceBlock": "交易需要近期的引用区块：2 字节的 ref_block_bytes 和 8 字节的 ref_block_hash",
+  "BadTron.Field": "{field} 必须是{want}",
+  "BadTron.TooLarge": "{what}有 {bytes} 字节，但上限为 {max}",
+  "BadTron.NotOwner": "交易的所有者是 {owner:code}，但密钥在路径 {path:code} 的地址是 {address:code}；请指定所有者的路径（--path）。不支持作为多签账户的签名者为其他账户签名",
+  "BadTron.Address": "{given:code} 不是 Tron 地址：应为以 T 开头、带校验和的 34 个字符，区分大小写",
+  "BadTron.Message": "只签署交易，不签署消息",
+  "BadTron.Disguised": "消息是一笔交易，签名可能转走密钥的资金；请用交易签名密钥将其作为交易签署",
+  "BadTron.AlreadySigned": "交易已有签名；不支持多签账户",
+  "BadTron.HexMismatch": "`raw_data` 与 `raw_data_hex` 不是同一笔交易；每次修改后请重新构建交易",
+  "BadTron.IdMismatch": "`txID` 不是此交易的 ID {id:code}；每次修改后请重新构建交易。用 tronpy 离线构建时，ID 不含附言和 `Permission_id`：此时请将 `txID` 设为该值",
+  "BadTron.OtherTransaction": "已签名的交易不是所提交的交易",
+  "tron.address": "以 0x41 开头的 21 字节地址",
+  "tron.one_trx": "不小于 1000000（1 TRX）的数",
+  "tron.resource": " BANDWIDTH 或 ENERGY",
+  "tron.other_account": " owner_address 以外的账户",
+  "tron.file": "文件",
+  "tron.one_contract": "只含一个合约的列表",
+  "tron.bool": " `true` 或 `false`",
+  "tron.object": " JSON 对象",
+  "tron.text": "文本",
+  "tron.hex": "每字节两位的十六进制数",
+  "tron.number": "其类型范围内的整数",
+  "tron.any_address": "十六进制地址，或校验和正确的 Base58 地址",
+  "tron.any_resource": " BANDWIDTH、ENERGY 或 TRON_POWER",
+  "tron.raw_data": "`raw_data` ",
+  "tron.memo": "附言",
+  "tron.positive": "正数",
+  "tron.not_negative": "非负数",
+  "jwt.algorithm": "alg 必须是 ES256、RS256 或 PS256",
+  "jwt.text": "iss、sub、typ 和 kid 必须是 1 至 512 字节且不含控制字符的字符串",
+  "jwt.audience": "aud 必须是一个字符串或 1 至 16 个字符串的列表，每个为 1 至 512 字节且不含控制字符",
+  "jwt.times": "iat 和 exp 必须是 1970 年起的整数秒，且 exp 必须晚于 iat",
+  "jwt.malformed": "内容必须是规范编码的 JwtBody，带有 32 字节的摘要",
+  "jwt.too_many_claims": "除 iss、aud、sub、iat、exp 和 jti 外，令牌最多有 64 个声明",
+  "jwt.claim_name": "声明的名称必须是 1 至 128 个 ASCII 字符，不含空格",
+  "jwt.claim_case": "声明的名称不能与其他声明或 iss、aud、sub、iat、exp、jti 仅大小写不同",
+  "jwt.unsorted": "其他声明的名称必须排序",
+  "jwt.expiry_given": "声明中不能包含 exp；请改为指定令牌的有效时长",
+  "jwt.duplicate_member": "JSON 对象不能有两个同名成员",
+  "jwt.not_json": "头部和声明必须各是一个 UTF-8 编码的 JSON 对象",
+  "jwt.too_long": "头部和声明经 Base64url 编码后不能超过 16384 字节",
+  "jwt.encoding": "签名输入必须是以一个点号分隔的头部和声明，采用无填充的 Base64url 编码",
+  "jwt.header": "头部只能包含 alg、typ 和 kid",
+  "jwt.id": "jti 必须是至少 22 个字符、含 128 个随机位的字符串"
+};
+
+// src/text/coded/denials.ts
+var denials2 = {
+  "denial.payee": "付给 {payee:code} 的款项",
+  "denial.unlisted_contract": "{call:signed}，且 contracts.toml 未列出 {chain:code} 上的 {to:code}：请在其中添加该合约及包含此函数的 ABI，并为此调用添加规则",
+  "denial.payment": "{payment}",
+  "denial.hint": "提示：{hint:signed}",
+  "denial.more": " 等",
+  "denial.instructions": "交易包含 {names:code}{more}：{why:signed}",
+  "denial.closed_account": "关闭代币账户会将其全部 SOL 转给 {to:code}，金额未知：请转给账户的所有者，或从充值路径转到资金库路径",
+  "denial.approves_program": "带 @approvals 或读取 context.tx.to_program ",
+  "denial.reads_program": "读取 context.tx.to_program ",
+  "denial.program_payee": "收款方 {to:code} 没有私钥：如果它是代币账户，资金将丢失；如果它是程序地址，请用{rule}的规则允许此付款，或将地址列入 networks.toml 的 program_owners",
+  "denial.numbered_payee": "第 {number} 笔付款，收款方 {payee:code}",
+  "denial.no_network": "未指定的网络",
+  "denial.other_network": "密钥 {key} 属于 {network:code}（networks.toml），而此请求针对 {requested_name}",
+  "denial.blockhash": "其区块哈希会先过期：请使用持久 nonce 构建",
+  "denial.expired": "交易已于 {time:time} 过期",
+  "denial.expires_late": "交易于 {time:time} 过期，距今超过 24 小时：请设置更早的 expiration",
+  "denial.expires_soon": "它将于 {time:time} 过期：请用更晚的 expiration 构建，最多 24 小时之后",
+  "denial.no_time_to_approve": "交易需要审批，而{why}",
+  "denial.decimals": "转账声明 {asset:code} 有 {stated} 位小数，而 assets.toml 中为 {listed} 位",
+  "denial.unknown_owner": "代币账户 {to:code} 的所有者未知：请将其指定为请求的收款方（--payee）、让交易在账户不存在时创建它，或将其{list}",
+  "denial.any_list": "加入名单",
+  "denial.allow_list": "加入某条允许规则所要求的名单",
+  "denial.unlisted_program": "收款方 {to:code} 没有私钥：如果它是代币账户，代币将丢失；如果它是程序地址，请将其列入 networks.toml 的 program_owners",
+  "denial.lost_coins": "钱包将无法发现付给 {to:code} 的资金，因为{why}",
+  "denial.fee_payer": "手续费支付方",
+  "denial.nonce_authority": "nonce 授权方",
+  "denial.unknown_sponsor": "{role} {account:code} 不在任何签名路径上：请指定其路径（--signer）；如果它属于第三方，请将其列入 networks.toml 的 sponsors",
+  "denial.not_text": "消息不是可读文本：{why}；{advice}",
+  "asset.coin": " {network:code} 的原生币",
+  "asset.contract": "{kind} {contract:code} ",
+  "asset.contract_on": " {network:code} 上的{kind} {contract:code} ",
+  "asset.no_chain": "无法为{what}估值，因为 EIP-712 签名域未指定链",
+  "asset.unlisted": "{what}不在 assets.toml 中",
+  "asset.token": "代币合约",
+  "asset.nft": " NFT 合约（items = true）",
+  "fee.total": "手续费",
+  "fee.lamports": "lamports",
+  "fee.sun": "sun",
+  "fee.too_high": "{what}为 {actual:code} {unit}，超过上限 {cap:code}（networks.toml 中的 {setting}）",
+  "fee.satoshis": "聪",
+  "fee.rate": "费率",
+  "fee.satoshis_per_byte": "sat/vB",
+  "fee.with_limit": "手续费（含 fee_limit）",
+  "hint.beyond_range": "此密钥的地址 {path:code} 超出范围 {range:code}（止于 {end:code}）：请调高 {WALLETS} 中的 max_index",
+  "hint.undeclared": "此密钥的地址 {path:code} 不在 {WALLETS} 的 treasury 或 deposits 路径中",
+  "hint.closed_account": "关闭的代币账户可能持有任意数量的 SOL，因此超出所有 SOL 归集限额：请改为将其 SOL 转给账户的所有者",
+  "hint.not_a_sweep": "付给此密钥的资金库地址 {to:code} 的款项算作普通付款，因为它不来自 wallets.toml 中的充值路径",
+  "hint.unnamed_treasury": "如果这是对充值地址 {from:code} 的归集，请将资金库的路径指定为收款路径（--to-path）",
+  MissingAttestation: "需要风控服务商 {provider:code} 的评估：{why}",
+  "InvalidAttestation.Absent": "请求未附带评估",
+  "InvalidAttestation.UnknownProvider": "请求未附带其评估；附带的评估来自 {value:code}，而它未列入 sources.toml",
+  "InvalidAttestation.Signature": "评估未由 sources.toml 中该服务商的任何密钥签名",
+  "InvalidAttestation.OtherRequest": "评估针对的是其他请求",
+  "InvalidAttestation.Model": "sources.toml 不允许其模型 {value:code}",
+  "InvalidAttestation.Values": "其评分或结论缺失，或不被 sources.toml 允许",
+  "InvalidAttestation.Expired": "评估已于 {value:time} 过期"
+};
+
+// src/text/coded/drafts.ts
+var drafts = {
+  "review.no_unfreeze": "无人能够解冻：冻结将一直持续，直到更正此问题的策略包度过时间锁；请允许某个客户端执行 `unfreeze`，并确保它能获得所需的审批",
+  "review.no_permit": "没有任何允许规则：所有请求都将被拒绝",
+  "review.unbounded_fee": "允许规则 {id:code} 未限制手续费（`context.tx.fee`）：除非有禁止规则加以限制，否则密钥的资金可能全部耗在手续费上",
+  "review.admin_minority": "{admins} 名管理员中有 {needed} 名即可签署策略包：他们可以立即移除其他管理员，反之亦然；请要求半数以上签署",
+  "review.empty_list": "名单 {name:code} 为空：其中没有任何地址",
+  "review.example_keys": "有 {example_key_count} 个审批人或管理员密钥来自示例策略包：任何人都能用它们签名",
+  "review.solana_key": "Solana 密钥 {key:code} ",
+  "review.solana_main": "Solana 主网",
+  "review.rent": "{subject}未设置 `rent_per_byte`：规则和限额计入的租金可能只有实际的十分之一；请在 `networks.toml` 中为密钥设置该网络的价格",
+  "review.whole_bundle": '所有租户的策略包：如确属有意，请添加 `resource == Key::"*"`',
+  "review.all_keys": '所有密钥，包括其他租户的密钥：请添加 `when { context.freeze.scope == "key" }`；如确属有意，请在其中写明 `"all"`',
+  "review.cross_tenant": "集群有多个租户，而允许规则 {rule:code} 未限定 {action} 的范围；它会影响{effect}",
+  "review.unsatisfiable": "允许规则 {rule:code} 需要 {group} 中的 {required} 人审批，客户端 {client:code} 的请求永远无法满足：客户端的操作员（{operators}）不计入，因此 {group} 中只有 {eligible} 人可以审批；请减少所需的审批，或向该组添加审批人",
+  "edition.vouching_list": "没有允许规则要求名单 {list:code}，但其中的 Solana 代币账户无需指明所有者即可收款；请使用第 4 版策略格式",
+  "edition.program_permit": "允许规则 {rule:code} 使审批人可以向没有私钥的 Solana 地址付款；请使用第 4 版策略格式",
+  "edition.fallible_rule": "规则 {id:code} 求值可能出错，出错时对未列出代币的代扣额度不起作用；请使用第 4 版策略格式",
+  "edition.new_account": "允许规则 {rule:code} 无法分辨新的 Solana 账户将由谁控制；请使用第 4 版策略格式",
+  "edition.restarted_limit": "此策略包使限额 {limit:code} 重新开始计数，其额度因而可以再次使用",
+  "edition.unproven": "以下变更立即生效，但可能放宽权限，在第 4 版策略格式下会受时间锁约束：{change}",
+  "edition.list_changes": "在第 4 版策略格式下，名单 {list:code} 不再为 Solana 代币账户担保，因为没有允许规则要求它；向这些账户付款须指明所有者",
+  "edition.permit_changes": "在第 4 版策略格式下，允许规则 {rule:code} 不再允许没有私钥的 Solana 地址，除非它读取 `context.tx.to_program`",
+  "edition.instruction_changes": "在第 4 版策略格式下，规则 {rule:code} 中的 Solana 指令若把账户交给他人，将使用另一个名称；请补上该规则应涵盖的变体",
+  "case.verdict": "{verdict:term}{why}",
+  "case.rules": "{text}；相关规则：{rules}",
+  "case.no_charge": "{text}；不计入限额",
+  "case.charge": "{limit}（{units} 个最小单位）",
+  "case.charges": "{text}；计入限额：{charges}",
+  "case.reason": "：{reason:reason}",
+  "split.deferred": "{change}（{reason:english}）",
+  "split.inseparable": "无法自动将它与其他变更分开",
+  "split.protection": "收回冻结权或否决权始终受时间锁约束",
+  "split.unproven": "节点无法确认它只会收紧策略；新增禁止规则则无需等待时间锁",
+  "split.invalid": "若不含放宽类变更，{file} 将无效：{problem:english}",
+  "split.permissive": "若不含其他变更，它属于放宽类变更：{change}",
+  "split.waits": "{change}；但以下变更仍须等待：{later:clauses}",
+  "split.no_approvals": "{client} 的请求无法获得规则 {rule} 所需的批准",
+  "split.case": "测试用例“{name:quoted}”的结果为：{outcome}",
+  "split.not_yet": "要求名单 {list} 的规则尚不允许付款给 {payees:code}",
+  "split.no_longer": "{waiting}，且不再允许付款给 {payees:code}",
+  "split.blocked": "任何规则都不能允许向以下收款方转账或授予代扣额度：{payees:code}"
+};
+
+// src/text/coded/payment-files.ts
+var paymentFiles = {
+  BadPayment: "第 {line} 行：{fault}",
+  "Fault.Oversized": "文件超过 {FILE_MAX_BYTES} 字节；请拆分为多个文件",
+  "Fault.NotUtf8": "字节 0x{byte} 不是 UTF-8，且文件未声明其他编码；请保存为 UTF-8",
+  "Fault.MissingBom": "文件是不带字节顺序标记的 UTF-16；请保存为 UTF-8",
+  "Fault.InvalidCharacter": "有字符不是有效的 {encoding}；请保存为 UTF-8",
+  "Fault.Encoding": "不支持文件声明的编码 {declared:code}；请保存为 UTF-8",
+  "Fault.Misdeclared": "文件声明的编码是 {declared:code}，但实际是 UTF-8；请将声明改为 UTF-8",
+  "Fault.InvalidByte": "字节 0x{byte} 在声明的编码 {declared:code} 中无效或不受支持；请保存为 UTF-8",
+  "Fault.Control": "含有 XML 不允许的{character}；请删除",
+  "Fault.Declaration": "XML 声明的版本必须是 1.0",
+  "Fault.Truncated": "文件在元素内部结束，可能被截断",
+  "Fault.NotXml": "XML 格式有误：{message:english}",
+  "Fault.Doctype": "不支持文档类型（DTD）；请删除",
+  "Fault.Entity": "不支持 &{name:code};，请直接写出该字符",
+  "Fault.Instruction": "不支持处理指令（<?）；请删除",
+  "Fault.SplitText": "{within:code} 的文本被{what}分隔，各 XML 解析器的处理不一致；请删除",
+  "Fault.Unbound": "前缀 {prefix:code} 未绑定命名空间；请用 xmlns:{prefix:code} 声明",
+  "Fault.Foreign": "{element:code} 不在文档的命名空间中；请删除",
+  "Fault.TooManyNamespaces": "文件绑定的命名空间过多；请只保留 pain.001 命名空间",
+  "Fault.TooDeep": "文件的 XML 元素嵌套超过 {DEPTH_MAX} 层",
+  "Fault.TooManyElements": "文件的元素超过 {ELEMENTS_MAX} 个；请拆分为多个文件",
+  "Fault.TooManyTransfers": "文件的转账超过 {TRANSFERS_MAX} 笔；请拆分为多个文件",
+  "Fault.TransfersNeedEdition": "文件的转账超过 {FIRST_EDITION_TRANSFERS_MAX} 笔；edition = 2 的策略包允许 {TRANSFERS_MAX} 笔",
+  "Fault.TooManyServices": "PmtTpInf 的服务级别超过 {SERVICES_MAX} 个",
+  "Fault.Namespace": "文件格式是 {found:code}，但只支持 pain.001.001.03、.09 和 .11",
+  "Fault.Unknown": "不支持 {within:code} 中的 {element:code}，而银行可能据此执行操作；请删除",
+  "Fault.OtherVersion": "此版本的 pain.001 没有 {element:code}；请改为 {write:code}",
+  "Fault.BareDate": "此版本的日期是单独的元素；请放入 Dt：<Dt>{given:code}</Dt>",
+  "Fault.DateInElement": "在 pain.001.001.03 中，ReqdExctnDt 直接包含日期；请删除日期外层的元素",
+  "Fault.Attribute": "不支持 {element:code} 的属性 {attribute:code}；请删除",
+  "Fault.Text": "{element:code} 只能包含元素；请删除其文本",
+  "Fault.Duplicate": "{element:code} 在 {within:code} 中多次出现；请只保留一个",
+  "Fault.Missing": "{within:code} 中缺少 {element:code}",
+  "Fault.SetAtBothLevels": "已为整个付款块（PmtInf）设置 {element:code}；请只为付款块或只为每笔转账设置",
+  "Fault.Value": "{given:code} 不是有效的 {element:code}：{want}",
+  "Fault.Iban": "{given:code} 不是有效的 IBAN：{why}",
+  "Fault.Hidden": "{element:code} 中含有{character}；请删除",
+  "Fault.AccountWithoutBank": "账户不是 IBAN，必须用 BIC 或清算系统及成员编号指定其银行",
+  "Fault.UnknownCurrency": "{code:code} 不是受支持的 ISO 4217 货币代码",
+  "Fault.TwoCurrencies": "文件混用了 {other:code} 和 {first:code}；请为每种货币单独发送文件",
+  "Fault.NotPositive": "金额 {given:code} 必须大于零",
+  "Fault.Decimals": "{given:code} 的小数位数超过 {currency} 的 {decimals} 位",
+  "Fault.Count": "{within:code} 的 NbOfTxs 为 {stated:code}，但实际有 {counted} 笔转账",
+  "Fault.Sum": "{within:code} 的 CtrlSum 为 {stated:code}，但金额之和为 {added:code}",
+  "payment.method": "只支持转账（TRF 和 TRA），不支持支票",
+  "payment.bic": "应为 8 或 11 个字符（ISO 9362）",
+  "payment.other_bank": "只支持 NOTPROVIDED",
+  "payment.clearing_system": "应为 ISO 20022 的清算系统代码，如 USABA 或 GBDSC",
+  "payment.bankgiro": "只支持 BGNR（Bankgiro 号码）",
+  "payment.bban": "只支持 BBAN",
+  "payment.account": "应为 1 至 34 个字母、数字、-、. 或 /",
+  "payment.charges": "应为 DEBT、CRED、SHAR 或 SLEV",
+  "payment.priority": "应为 HIGH 或 NORM",
+  "payment.id": "应为单行的 1 至 35 个字符",
+  "payment.name": "应为单行的 1 至 140 个字符",
+  "payment.code": "应为由大写字母和数字组成的短代码",
+  "payment.decimal": "应为最多 18 位的数字，最多一个小数点",
+  "payment.count": "应为 1 至 15 位数字",
+  "payment.date": "应为日期，如 2026-11-23",
+  "payment.time": "应为日期和时间，如 2026-11-21T22:01:00Z",
+  "xml.cdata": " CDATA 段",
+  "xml.late_declaration": "XML 声明不在文件开头",
+  "xml.comment": "注释",
+  "xml.empty": "没有元素",
+  "xml.two_roots": "有多个根元素",
+  "xml.element_name": "有元素的名称不在标准中",
+  "xml.attribute": "属性中含有 <",
+  "xml.cdata_end": "文本中含有 ]]>",
+  "xml.outer_text": "元素之外有文本",
+  "xml.second_cdata": "第二个 CDATA 段",
+  "clearing.member": "应为 1 至 35 个字母、数字或 -",
+  "clearing.ATBLZ": "奥地利银行代码为 5 位数字，如 19043",
+  "clearing.AUBSB": "澳大利亚 BSB 为 6 位数字，如 062000",
+  "clearing.CACPA": "加拿大路由号码为 9 位数字：0、3 位机构号和 5 位分行号，如 000300123；也可按支票格式写作 00123-003",
+  "clearing.CHBCC": "瑞士银行代码为 3 至 5 位数字，如 00762",
+  "clearing.CHSIC": "SIC 号码为 6 位数字，如 001008",
+  "clearing.DEBLZ": "德国银行代码为 8 位数字，如 37040044",
+  "clearing.GBDSC": "英国银行代码为 6 位数字，如 601613",
+  "clearing.IENCC": "爱尔兰银行代码为 6 位数字，如 931152",
+  "clearing.INFSC": "印度 IFSC 为 4 个字母、0 和 6 个字母或数字，如 HDFC0000123",
+  "clearing.NZNCC": "新西兰银行及分行代码为 6 位数字，如 010102",
+  "clearing.PLKNR": "波兰银行代码为 8 位数字，如 10901014",
+  "clearing.SESBA": "瑞典清算号码为 4 位数字，如 5839；以 8 开头的可带校验位，如 8327-9",
+  "clearing.USABA": "美国路由号码（ABA）为 9 位数字，如 021000021",
+  "clearing.USPID": "CHIPS 成员号码为 4 位数字，如 0002",
+  "clearing.ZANCC": "南非分行代码为 6 位数字，如 051001",
+  "BadIban.HiddenChar": "IBAN 中含有{value}；请删除",
+  "BadIban.Separators": "IBAN 中含有空格或其他分隔符；请删除",
+  "BadIban.Lowercase": "IBAN 中含有小写字母；请改为大写",
+  "BadIban.Start": "IBAN 应以两个字母的国家代码和两位校验码开头",
+  "BadIban.Country": "{country:code} 不使用 IBAN；请改为指定账号和银行",
+  "BadIban.Length": "{country} 的 IBAN 应为 {expected} 个字符，而此 IBAN 有 {actual} 个",
+  "BadIban.Character": "{country} 的 IBAN 第 {at} 个字符必须是{expected}，不能是 {given:code}",
+  "BadIban.Check": "校验码不符；有字符写错，或两个字符顺序颠倒",
+  "character.no_break_space": "不换行空格",
+  "character.unusual_space": "特殊空格",
+  "character.invisible": "不可见字符",
+  "character.hidden": "{description}（U+{number}）",
+  "character.digit": "数字",
+  "character.letter": "字母",
+  "character.digit_or_letter": "数字或字母",
+  "character.quote": "弯引号",
+  "character.replace": "请改用普通的半角字符",
+  "character.space": "非 ASCII 空格",
+  "character.delete": "请删除"
+};
+
+// src/text/coded/problems.ts
+var problems = {
+  "bundle.at": "{file} 第 {line} 行第 {column} 列：{problem:english}",
+  "bundle.in_file": "{file}：{problem:english}",
+  "Problem.Missing": "缺少此文件；策略包应包含 `policy.cedar`、`assets.toml`、`roster.toml`、`bundle.toml` 和 `lists/*.txt`",
+  "Problem.UnknownFile": "此文件不属于策略包；请删除。如果它是名单、测试用例、ABI 或模板，请按 `lists/vendors.txt`、`tests/payouts.case.toml`、`abi/vault.json` 或 `routes/pay.json` 的形式命名",
+  "Problem.StrayFile": "这是编辑器或文件管理器留下的文件，不属于策略包；请删除",
+  "Problem.TooLarge": "超过上限 {limit}，请缩减：{what:english}",
+  "Problem.NotUtf8": "文件不是 UTF-8 文本；请保存为 UTF-8",
+  "Problem.Abi": "不是有效的 Solidity 合约 ABI：{message:english}",
+  "Problem.Cedar": "{message:english}{advice:english}",
+  "Problem.Template": "此规则是模板；请写明 `principal` 和 `resource`",
+  "Problem.NoId": '规则没有 `@id`；请为每条规则指定唯一的 ID，如 `@id("payouts-small")`',
+  "Problem.UnknownAnnotation": "未知的注解 {name:code}；支持 `@id` 和 `@description`，允许规则还支持 `@approvals` 和 `@approval_window`",
+  "Problem.ApprovalWindow": "`@approval_window` 需要：{needs:english}",
+  "Problem.PermitAnyAction": '允许规则必须写明操作，如 `action == Action::"sign"`，否则会允许所有操作',
+  "Problem.UnknownName": "{name:code}（{what:english}）不存在；{known:english}",
+  "Problem.UnknownConsoleNode": "节点 {name:code} 不存在；节点在 `roster.toml` 中定义，因此来自此控制台地址的通行密钥签名不会被接受",
+  "Problem.NewerEdition": "策略使用第 {edition} 版策略格式，但此程序最高支持第 {known} 版；请升级此程序",
+  "Problem.FieldNeedsEditionTwo": "{field:code} 需要第 2 版策略格式；所有节点都支持后，请在 `bundle.toml` 中写入 `edition = 2`",
+  "Problem.SettingNeedsEditionThree": "{field:code} 需要第 3 版策略格式；所有节点都支持后，请在 `bundle.toml` 中写入 `edition = 3`",
+  "Problem.Iban": "{given:code} 不是有效的 IBAN：{why}",
+  "Problem.NonCanonicalAccount": "账户 {given:code} 在所有请求中都会规范化为 {written:code}；请使用该写法",
+  "Problem.Value": "{given:code}（{what:english}）无效：{want:english}",
+  "Problem.ConfusableCharacter": "此处有{what}（U+{number}）；{remedy}",
+  "Problem.CarriageReturns": "各行仅以回车符结尾（旧式 Mac 格式）；请用 Unix 或 Windows 换行符保存文件",
+  "Problem.Checksum": "{given:code} 有输入错误：大小写校验和（EIP-55）不符；请重新复制地址，如果确信每一位都正确，也可以全部写成小写",
+  "Problem.NonCanonical": "{given:code} 永远不会匹配：此{what}应写作 {written:code}",
+  "Problem.NonCanonicalTypedValue": "{given:code} 不会匹配地址或数字：请写作 {written:code}；如果该值是字节或文本，请用 `containsAny` 同时匹配两种写法",
+  "Problem.Range": "{condition:code} 的结果是固定的（{holds:english}）：{field:code} 的取值范围为 {range:english}",
+  "Problem.Uncovered": "允许规则 {rule:code} {gap}",
+  "Problem.PossibleTypo": "{given:code} 可能有误：{why}",
+  "Problem.SingleBankIdentifier": "付款文件可能用其他方式或仅用 IBAN 标识银行 {given:code}，此条件会漏掉这些情况；请改用 `context.payment.banks.contains(...)`，它会检查所有标识（需要第 2 版策略格式）",
+  "Problem.KeyCaseConflict": "密钥 {given:code} 在策略包的其他位置写作 {other:code}，而密钥名称区分大小写；请统一写法",
+  "Problem.ComparedWithSet": '任何成员都不会等于 {kind}::"{name}"；请用 `in` 判断成员关系',
+  "Problem.Contradiction": "{field:code} 不可能既是 {one:code} 又是 {other:code}，因此此条件永不成立；如需匹配其中之一，请使用 `||`",
+  "Problem.TypeOfOtherAction": "{written:code} 类型的结构化数据按操作 {action:code} 判定，因此此规则不会匹配它；请写明该操作",
+  "Problem.TypeCaseMismatch": "{given:code} 可能有误：已知的类型是 {written:code}，而类型名称区分大小写",
+  "Problem.MistypedKey": "密钥 {given:code} 只在此处出现；是否应为 {other:code}？",
+  "Problem.NeverApplies": "此限额永远不会生效：{why}",
+  "Problem.ConflictingPayeeNames": "此收款方在这里名为“{name:name}”，在别处名为“{other:name}”；审批人只会看到一个名称，请统一",
+  "Problem.TwoEntries": "一行中有两个账户或地址；请每行只写一个",
+  "Problem.HashInName": "`#` 表示注释的开始：名称含有它时请加引号；如需注释，请在它两侧各加一个空格",
+  "Problem.Thousands": "{given:code} 等于 {value}，因为点号后的数字是小数；如果点号是千位分隔符，请写 {thousands:code}，否则请写 {value:code}",
+  "Problem.Columns": "每行必须有一个地址或账户，且最多一个名称；请删除其他列，或为含逗号的名称加引号",
+  "Problem.InvalidAlso": "`also` 指定与原生币共用余额的合约；请在该原生币的条目中设置，并用 `also_decimals` 给出合约的小数位数",
+  "Problem.NeedsEditionTwo": "{what:english} 需要第 2 版策略格式；所有节点都支持后，请在 `bundle.toml` 中写入 `edition = 2`",
+  "Problem.NeedsEditionThree": "{what:english} 需要第 3 版策略格式；所有节点都支持后，请在 `bundle.toml` 中写入 `edition = 3`",
+  "Problem.NeedsEditionFour": "{what:english} 需要第 4 版策略格式；所有节点都支持后，请在 `bundle.toml` 中写入 `edition = 4`",
+  "Problem.UnusedTemplate": "`routes.toml` 中没有路由以此文件为 `body`；请删除此文件",
+  "Problem.UnlimitedCurrency": "路由 {route:code} 可以用 {currencies} 扣取任意金额，因为限额只统计自己的 `asset`；请为每个币种添加限额，或从路由中移除该币种",
+  "Problem.WrongFingerprint": "指纹与 `created`、`rsa_modulus` 和 `rsa_exponent` 所描述的密钥不符，该密钥的指纹为 {actual:code}；请用 `tally token recipient` 重新生成此表",
+  "Problem.ExportWithoutApprovals": '`export` 的允许规则必须带有 `@approvals`，如 `@approvals("2 of security")`',
+  "Problem.DuplicateAsset": '资产 {value:code} 出现了两次；请删除一个。如果原生币与合约共用余额，请在原生币的条目中用 `also = "0x..."` 和 `also_decimals` 指定该合约',
+  "Problem.AttestationPresenceTest": "规则不能判断评估是否存在，也不能整体使用 `context`；请读取具体字段，如 `context.risk.score`。缺少评估时，这样的允许规则不匹配，禁止规则则会拒绝请求",
+  "Problem.Duplicate": "{value:code}（{what:english}）出现了两次；请删除一个",
+  "Problem.ForbidWithApprovals": "禁止规则不能带 `@approvals`，因为任何审批都不能推翻它；请删除此注解，或将其移到允许规则上",
+  "Problem.ApprovalsUnsupported": "规则带有 `@approvals`，但操作 {action:code} 不能等待审批，因而总会被拒绝；只有签名、`reveal`、`forward`、`export`、`unfreeze`，以及对密钥、KEK 和令牌域的管理可以要求审批",
+  "Problem.ApprovalsNeedEdition": "规则带有 `@approvals`，但在此版策略格式下，操作 {action:code} 不能等待审批；请在 `bundle.toml` 中将 `edition` 设为 {edition}",
+  "Problem.ProtectionWithApprovals": "规则带有 `@approvals`，却包含操作 {action:code}；冻结和否决是紧急措施，在任何策略格式下都不能等待审批，请用不带 `@approvals` 的单独规则允许它",
+  "Problem.GroupTooSmall": "{group:code} 组有 {persons} 名审批人，少于规则所需的 {needed} 名；请添加审批人，或减少所需的审批",
+  "Problem.GroupsOverlap": "{approvals:code} 所需的审批人多于各组的总人数；同属两个组的审批人只计入其中一组",
+  "Problem.SyncedPasskey": "{person:code} 所在的 {group:code} 组要求使用设备绑定的通行密钥，而此通行密钥可同步；请注册安全密钥",
+  "Problem.NoKeys": "{name:code} 没有密钥；请至少添加一个",
+  "Problem.AdminsNeeded": "必须设置 `admins_needed`，取值为 1 至管理员人数（{admins}）",
+  "Problem.MaxOrCount": "限额 {id:code} 必须设置 `max`（金额）或 `count`（笔数），且只能设置其一",
+  "Problem.KeyAndDomain": "限额不能同时指定 `key` 和 `domain`，因为没有请求兼有两者；请删除一个",
+  "Problem.MaxWithoutAsset": "带有 `max` 的限额必须指定 `asset`：不同资产的金额不能相加",
+  "Problem.MaxOutOfRange": "`max` 的小数位数超过该资产的 {decimals} 位，或数值超过上限（2^128 个最小单位）；请减小数值或减少小数位数",
+  "Problem.CaseNeedsOneAction": "策略测试用例必须恰好包含以下一项：`transfer`、`spend`、`allowance`、`call`、`typed_data`、`payment`、`message`、`sign_bip137`、`prove_reserves`、`sign_jwt`、`sign_trial`、`raw`、`opaque`、`create_key`、`import_key`、`retire_key`、`destroy_key`、`refresh_key`、`repair_key`、`reshare_key`、`create_kek`、`change_kek`、`manage_domain`、`unfreeze`、`forward`、`export`、`update_card`",
+  "Problem.CaseKeySpec": "`threshold` 类型的密钥需要 `t` 和 `n`，`hsm` 类型的密钥需要 `home`",
+  "Problem.HeaderDiffers": "此处的 {what:english} 与签署策略包时的不同；请重新打包并签署",
+  "Problem.NoNativeCoin": "链 {chain:code} 有资产，却没有用于支付手续费的原生币；请添加一项不带合约的资产",
+  "Problem.Internal": "无法加载策略包（{what:english}）；这是程序缺陷，请报告",
+  "literal.chain": "链",
+  "literal.number": "数字",
+  "literal.byte_string": "字节串",
+  "literal.bank_identifier": "银行标识",
+  "literal.bank": "银行",
+  "literal.address": "地址",
+  "literal.account": "账户",
+  "typo.network": "`assets.toml` 中没有此网络的原生币，因此其所有交易都无法解析",
+  "typo.list_kind": "名单中没有此类条目；区块链请求使用地址，付款文件使用银行账户",
+  "typo.chain": "`assets.toml` 中没有这条链",
+  "typo.service": "ISO 20022 没有此服务级别；服务级别是大写代码，如 `SEPA`、`URGP` 和 `NURG`",
+  "typo.instrument": "ISO 20022 代码由大写字母和数字组成，如 `INST`",
+  "typo.invisible": "其中含有不可见字符",
+  "typo.path": "它永远不会匹配，因为路径应写作 `m` 或 `m/0/7`，且不含强化派生",
+  "typo.range": "它永远不会匹配，因为 `==` 不会展开 `*`；请使用 `like`",
+  "unused.card_key": "银行卡操作使用令牌域而非密钥；请改设 `domain`",
+  "unused.key_domain": "此操作用于密钥而非令牌域；请将 `domain` 改为 `key`",
+  "unused.no_value": "此操作不转移资产；请去掉 `asset`、`to` 和 `list`",
+  "unused.mixed": "它的资产、收款方和操作互不匹配；`assets.toml` 中的资产付给地址（`sign` 等），货币付给银行账户（`sign_payment`）",
+  "unused.unlisted": "它的 `to` 不在它的 `list` 中",
+  "unused.fee_count": "手续费按金额统计；请将 `count` 改为 `asset` 和 `max`",
+  "unused.fee_payee": "手续费没有收款方；请去掉 `to` 和 `list`，也不要按 `to` 分别统计",
+  "unused.fee_asset": "手续费以链的原生币支付；请将 `asset` 设为原生币，如 ETH",
+  "unused.route": "只有操作 `forward` 才有 `route`",
+  "unused.card_payee": "银行卡操作没有收款方；请去掉 `to` 和 `list`",
+  "unused.currency": "没有路由以它的 `asset` 为扣款币种；请查看 `routes.toml`",
+  "unused.route_domain": "它的 `route` 属于另一个令牌域",
+  "unused.key": "没有任何规则允许使用它的密钥",
+  "CoverageGap.Batches": "会让批量付款绕过限额 {limit:code}，因为该限额只统计操作 `sign`；{remedy}。若去掉该限额的 `action`，它会拒绝此类请求",
+  "CoverageGap.Allowances": '可授予代扣额度，而限额 {limit:code} 不统计代扣额度，被授权方因而可以转走超过该限额的资金；请添加带有 `action = "sign_allowance"` 的限额',
+  "CoverageGap.Funding": '可向充值地址转入{asset}，却没有金额限额统计这些转入，盗用者可借此把资金库转到自己的充值地址；请添加带有 `action = "fund_deposit"` 的限额',
+  "CoverageGap.Fees": '允许归集，却没有限额统计其手续费，反复归集可能耗尽余额；请添加带有 `action = "fee"` 的限额',
+  "CoverageGap.NoTreasury": "用于 `consolidate`，而该操作需要资金库路径；请在 `wallets.toml` 中为该密钥设置 `treasury`",
+  "CoverageGap.SweepMethod": "用于方法为 `consolidate` 的 `sign`，但从密钥 {key} 的充值路径到资金库的归集属于操作 `consolidate`；请为该操作添加允许规则",
+  "gap.edition": "请在 `bundle.toml` 中写入 `edition = 3`，在 `contracts.toml` 的 `[[batch]]` 下列出批量合约，并收窄或删除此规则",
+  "gap.opaque": "未能完整解析的批量交易按无法解析的内容处理，请将此规则限定于其他链或合约",
+  "gap.account": "请在 `contracts.toml` 的 `[[batch]]` 下列出该 Safe 或账户，或让此规则要求其他 `context.typed.primary`",
+  "gap.contract": "请在 `contracts.toml` 的 `[[batch]]` 下列出该合约，并删除此规则",
+  "gap.any_asset": "任意资产"
+};
+
+// src/text/coded/typed-data.ts
+var typedData = {
+  "BadTypedData.Json": "无法读取 JSON：{message:english}",
+  "BadTypedData.NoDocument": "结构化数据应是包含 types、primaryType、domain 和 message 的对象，但 types 和 domain 都缺失",
+  "BadTypedData.Misnamed": "{name:code} 在结构化数据中称为 {part:code}；请改用该名称",
+  "BadTypedData.Value": "{path:code} 的值（{given}）必须是{want}",
+  "BadTypedData.Missing": "缺少 {path:code}",
+  "BadTypedData.Unsigned": "{path:code} 未在任何类型中声明，不会被签名；请更正名称，不需要则删除",
+  "BadTypedData.Undeclared": "{path:code} 未在 types.EIP712Domain 中声明；如果合约的签名域包含它，请在其中声明",
+  "BadTypedData.Declared": "{path:code} 被声明为 {given:code}；必须是 {want}",
+  "BadTypedData.UnknownType": "类型 {name:code} 未定义",
+  "BadTypedData.Type": "{name:code} 在类型定义中无效：{why}",
+  "BadTypedData.PrimaryType": "primaryType 必须是消息的类型，不能是 EIP712Domain",
+  "BadTypedData.AmbiguousPrimaryType": "缺少 primaryType，消息可能是 {candidates} 中的任何一种；请指定其类型",
+  "BadTypedData.TwoMessages": "message 和 value 同时存在；请删除不需要签名的一个",
+  "BadTypedData.TooLarge": "超过 {limit} 个{what}",
+  "typed.domain_member": "签名域只能包含 name、version、chainId、verifyingContract 和 salt",
+  "typed.struct": "类型为 {name:code} 的对象",
+  "typed.sized_list": "含 {length} 项的列表",
+  "typed.list": "列表",
+  "typed.values": "值",
+  "typed.value_bytes": "字节的值及其路径",
+  "typed.bool": " bool：true 或 false，不带引号",
+  "typed.address": " address：0x 加 40 位十六进制数，大小写混用时须符合 EIP-55 校验和",
+  "typed.string": " string：带引号的文本",
+  "typed.bytes": " bytes：0x 加每字节两位十六进制数，带引号",
+  "typed.fixed_bytes": " bytes{n}：0x 加 {digits} 位十六进制数，带引号",
+  "typed.uint": " uint{bits}：非负整数，写出全部数位并带引号",
+  "typed.int": " int{bits}：整数，写出全部数位并带引号",
+  "typed.object": "对象",
+  "typed.json_string": "字符串",
+  "typed.rounded": "可能被 JSON 解析器舍入的数字",
+  "typed.struct_name": "不是有效的结构体名称",
+  "typed.types": "类型",
+  "typed.colon": "存在其他类型时，各钱包对含冒号名称的哈希不一致；请改用其他名称",
+  "typed.member_name": "成员名称无效或重复",
+  "typed.no_width": "各钱包的解释不一致；请指定位宽，如 uint256",
+  "typed.unknown_type": "不是 EIP-712 类型"
+};
+
+// src/coded/translate.ts
+var TRANSLATIONS = {
+  ...bitcoin2,
+  ...changes2,
+  ...content,
+  ...denials2,
+  ...drafts,
+  ...paymentFiles,
+  ...problems,
+  ...typedData
+};
+var SLOT2 = /\{([\w:]+)\}/;
+function translate({ code: code2, english: english3, values }, format2) {
+  if (!english3) return [];
+  if (!code2) return [{ format: format2, text: english3 }];
+  if (code2 === "list") {
+    const separator = format2 === "clauses" ? "；" : "、";
+    return values.flatMap(([, item2]) => [separator, ...translate(item2, format2)]).slice(1);
+  }
+  const untranslated = [{ format: "english", text: english3 }];
+  const chinese = Object.hasOwn(TRANSLATIONS, code2) && TRANSLATIONS[code2];
+  if (!chinese) return untranslated;
+  const byName = new Map(values);
+  const unused = new Set(byName.keys());
+  const parts2 = [];
+  for (const [index, piece] of chinese.split(SLOT2).entries()) {
+    if (index % 2 === 0) {
+      parts2.push(piece);
+      continue;
+    }
+    const [name2 = "", valueFormat = "plain"] = piece.split(":");
+    const value = byName.get(name2);
+    if (!value) return untranslated;
+    unused.delete(name2);
+    parts2.push(...translate(value, valueFormat));
+  }
+  return unused.size === 0 ? parts2 : untranslated;
+}
+
+// src/coded/render.ts
+var TERMS = /* @__PURE__ */ new Map([
+  ["freeze", "冻结"],
+  ["veto_policy", "否决"],
+  ["route", "路由"],
+  ["recipient", "接收方"],
+  ["permit", "允许"],
+  ["deny", "拒绝"],
+  ["needs approval", "需审批"],
+  ["needs-approval", "需审批"]
+]);
+var UNITS = { d: "天", h: "小时", m: "分钟", ms: "毫秒" };
+var english2 = (text) => h("bdi", { lang: "en" }, text);
+var name = (text) => h("bdi", "policy-name", text);
+var RENDERERS = {
+  plain: userText,
+  code,
+  name,
+  // A name in Rust's quotation marks.
+  quoted: (text) => name(text.slice(1, -1)),
+  english: english2,
+  // A decoder's words that approval texts have too.
+  signed: renderMessage,
+  // A client's expiry can lie beyond the dates of JavaScript.
+  time: (text) => Number.isNaN(Date.parse(text)) ? text : formatTime(Date.parse(text)),
+  duration: (text) => text.replace(/ ?(ms|[dhm])$/, (_, unit) => ` ${UNITS[unit]}`),
+  term: (text) => TERMS.get(text) ?? code(text),
+  reason: (text) => {
+    const sentence2 = tryTranslate(text, "");
+    return sentence2 ? [sentence2.replace(/。$/, ""), "（", code(text), "）"] : code(text);
+  },
+  // The items of a list that have commas of their own.
+  clauses: userText
+};
+function renderText(text, format2 = "english") {
+  if (language !== "zh") return english2(text.english);
+  const parts2 = translate(text, format2).map(
+    (part) => typeof part === "string" ? withCode(part) : RENDERERS[part.format](part.text)
+  );
+  return h("span", "", parts2);
+}
+
 // src/policy/words.ts
-var named = (name) => [{ name }];
+var named = (name2) => [{ name: name2 }];
 var asCode = (code2) => [{ code: code2 }];
 function say(key, ...values) {
   const pieces = t(key, ...values.map((_, index) => `{${index}}`)).split(/\{(\d)\}/);
@@ -6708,7 +6574,7 @@ var renderPhrase = (phrase) => spaced(phrase).map(
 
 // src/policy/cedar.ts
 var parts = (expression) => Object.entries(expression)[0];
-var member = (value, name) => value?.[name];
+var member = (value, name2) => value?.[name2];
 var stringOf = ({ Value }) => typeof Value === "string" ? Value : void 0;
 var booleanOf = ({ Value }) => typeof Value === "boolean" ? Value : void 0;
 var longOf = ({ Value }) => member(Value, "long");
@@ -6724,7 +6590,7 @@ function pathOf(expression) {
   const start = operator === "." && isIdentifier(String(attr)) ? pathOf(left) : void 0;
   return start && `${start}.${attr}`;
 }
-var isIdentifier = (name) => /^[A-Za-z_]\w*$/.test(name);
+var isIdentifier = (name2) => /^[A-Za-z_]\w*$/.test(name2);
 var quoted = (text) => `"${text.replace(/["\\]/g, "\\$&").replace(/[\p{C}\p{Zl}\p{Zp}]/gu, (c) => `\\u{${c.codePointAt(0)?.toString(16)}}`)}"`;
 var entitySource = ({ type: type2, id }) => `${type2}::${quoted(id)}`;
 function patternSource(pattern2) {
@@ -6752,7 +6618,7 @@ function source(expression) {
     return `${operandSource(operands[0])}.${operator}(${list(operands.slice(1))})`;
   }
   if (operator === "Record") {
-    const fields2 = Object.entries(operands).map(([name, value]) => `${quoted(name)}: ${source(value)}`);
+    const fields2 = Object.entries(operands).map(([name2, value]) => `${quoted(name2)}: ${source(value)}`);
     return `{${fields2.join(", ")}}`;
   }
   const { left, right, arg, attr } = operands;
@@ -6766,7 +6632,7 @@ function source(expression) {
   if (operator === "like") return `${start} like ${patternSource(operands.pattern)}`;
   if (operator === "is")
     return `${start} is ${operands.entity_type}${operands.in ? ` in ${operandSource(operands.in)}` : ""}`;
-  const names = [attr].flat().map((name) => isIdentifier(name) ? name : quoted(name));
+  const names = [attr].flat().map((name2) => isIdentifier(name2) ? name2 : quoted(name2));
   if (operator === "has") return `${start} has ${names.join(".")}`;
   return isIdentifier(String(attr)) ? `${start}.${attr}` : `${start}[${names[0]}]`;
 }
@@ -6865,7 +6731,7 @@ var feeRate = (digits, known, record) => {
 // src/policy/fields.ts
 var inTime = (unit) => (digits) => timeSpan(BigInt(digits), unit);
 var bytes = (digits) => t("s.bytes", groupDigits(digits));
-var UNITS = {
+var UNITS2 = {
   "tx.amount": assetAmount,
   "tx.fee": coinAmount,
   "tx.value": coinAmount,
@@ -6903,12 +6769,12 @@ var ROUNDED = [
 ];
 var hasText = (key) => tryTranslate(key) !== void 0;
 function fieldOf(path) {
-  const [, record = "", name = ""] = /^context\.(\w+)\.([\w.]+)$/.exec(path ?? "") ?? [];
-  const [id, own, provider] = [`${record}.${name}`, `s.field ${record}.${name}`, `s.provider ${name}`];
+  const [, record = "", name2 = ""] = /^context\.(\w+)\.([\w.]+)$/.exec(path ?? "") ?? [];
+  const [id, own, provider] = [`${record}.${name2}`, `s.field ${record}.${name2}`, `s.provider ${name2}`];
   const label = hasText(own) ? say(own) : hasText(provider) ? say(provider, named(record)) : void 0;
-  const argument = id.startsWith("tx.args.") ? say("s.argument", named(name.slice("args.".length))) : void 0;
+  const argument = id.startsWith("tx.args.") ? say("s.argument", named(name2.slice("args.".length))) : void 0;
   const found = label ?? argument;
-  return found && { id, record, label: found, unit: UNITS[id] ?? groupDigits };
+  return found && { id, record, label: found, unit: UNITS2[id] ?? groupDigits };
 }
 var literal = (text) => /^[\w./:=-]+$/.test(text) ? named(text) : asCode(quoted(text));
 function valueWords({ id }, value) {
@@ -7113,32 +6979,30 @@ function failedCondition(rule, vocabulary, text) {
 }
 
 // src/activity/denial.ts
-var NO_RULE = "no rule permits this action on this key";
 function limitWords({ id, max, decimals, asset, window_ms, is_too_small }) {
   const size = formatUnits(BigInt(max), decimals);
   const budget2 = asset && decimals !== null ? formatAmount(size, asset) : groupDigits(size);
   return t(is_too_small ? "activityLimitTooSmall" : "activityLimitSpent", id, budget2, formatDuration(window_ms));
 }
-function ruleWords2({ reason, rule, forbids, policy: policy3, messages: messages2 }) {
-  if (!rule) return messages2.includes(NO_RULE) && t("activityNoRule");
+function ruleWords2({ reason, rule, forbids, policy: policy2, no_rule }) {
+  if (!rule) return no_rule && t("activityNoRule");
   if (forbids) return t("activityForbiddenBy", rule);
   if (reason === "VELOCITY_LIMIT") return null;
-  if (!policy3?.condition) return t("activityClosestRule", rule);
-  const phrase = failedCondition(policy3.rule, policy3.vocabulary, policy3.condition);
+  if (!policy2?.condition) return t("activityClosestRule", rule);
+  const phrase = failedCondition(policy2.rule, policy2.vocabulary, policy2.condition);
   return [
     t("activityRuleRequires", rule),
-    phrase ? renderPhrase(phrase) : code(policy3.condition),
+    phrase ? renderPhrase(phrase) : code(policy2.condition),
     t("s.stop"),
     h("div", "", t("activityOtherRules"), h("a", { href: "#rules" }, t("activitySeeRules")))
   ];
 }
 function details(denial, entry) {
-  const messages2 = denial.messages.filter((message) => message !== NO_RULE && !message.startsWith("action: "));
   const limits = denial.limits.map(limitWords);
   return [
     ruleWords2(denial),
     ...limits.length === 0 && entry.limit ? [t("activityOverLimit", entry.limit)] : limits,
-    ...messages2.map((message) => [t("activityNodeSays"), " ", renderMessage(message)])
+    ...denial.messages.map((message) => [t("activityNodeSays"), " ", renderText(message, "signed")])
   ];
 }
 var last;
@@ -7173,13 +7037,13 @@ function historyCard(story) {
 // src/activity/proof.ts
 function content2({ tenant, id, client }, offer) {
   if (offer !== "with_intent" && offer !== "without_intent") return h("p", "soft", t(`proof ${offer}`, client));
-  const [status, name] = [new StatusArea(), `${id}.tlog-proof`];
+  const [status, name2] = [new StatusArea(), `${id}.tlog-proof`];
   const fetchFiles = () => call("proof", { tenant, id });
-  const saveProof = async () => download(name, "application/octet-stream", [(await fetchFiles()).proof]);
+  const saveProof = async () => download(name2, "application/octet-stream", [(await fetchFiles()).proof]);
   const saveIntent = async () => {
     const { intent: intent2 } = await fetchFiles();
     if (!intent2) throw new Error(t("ACL"));
-    download(`${name}.intent`, "application/octet-stream", [fromBase64(intent2)]);
+    download(`${name2}.intent`, "application/octet-stream", [fromBase64(intent2)]);
   };
   const hasIntent = offer === "with_intent";
   return [
@@ -7192,7 +7056,7 @@ function content2({ tenant, id, client }, offer) {
     ),
     status.element,
     hint(t(`proof ${offer}`)),
-    pre(`tally audit proof ${name} --bundle policy.bundle${hasIntent ? "" : " --without-intent"}`)
+    pre(`tally audit proof ${name2} --bundle policy.bundle${hasIntent ? "" : " --without-intent"}`)
   ];
 }
 async function proofCard(entry, idle) {
@@ -7341,7 +7205,7 @@ async function waiting(session, main2, position2, idle) {
   const offset = /^\d{1,6}$/.test(position2) ? Number(position2) : 0;
   const page = await fetchWaiting(idle, PAGE_SIZE, offset);
   const { person } = session.me;
-  const drafts = page.drafts.filter(({ signed_by }) => !signed_by.includes(person)).map(
+  const drafts2 = page.drafts.filter(({ signed_by }) => !signed_by.includes(person)).map(
     ({ version, signed_by }) => h("p", "card", h("a", { href: "#rules" }, t("storedDraft", version, formatList(signed_by) || "–")))
   );
   const mine = page.requests.filter(({ approved }) => !approved.includes(person));
@@ -7363,9 +7227,9 @@ async function waiting(session, main2, position2, idle) {
     list,
     isOpen && page.mine > 1 && h("p", "soft hint", t("approvalFirstOf", page.mine)),
     isOpen && pendingDetail(session, first),
-    drafts,
+    drafts2,
     mine.length > (isOpen ? 1 : 0) && selectable(mine, page.mine, main2, onReview),
-    page.mine + drafts.length === 0 && h("div", "card", empty(t(nothing), t("approvalEmptyHelp"))),
+    page.mine + drafts2.length === 0 && h("div", "card", empty(t(nothing), t("approvalEmptyHelp"))),
     others.length > 0 && queue(
       t("waitsForOthers", page.others),
       others.map((request3) => row(request3, null))
@@ -7493,14 +7357,14 @@ function counts2(forwards) {
   );
 }
 function routesTable({ routes }, forwards) {
-  const ofRoute = (name) => forwards?.find(({ route }) => route === name);
+  const ofRoute = (name2) => forwards?.find(({ route }) => route === name2);
   const row3 = (route) => [
     h("strong", "", userText(route.name)),
     [userText(route.processor), hint("HTTPS POST", route.host !== null && [" · ", userText(route.host)])],
     [t(route.sends_cvv ? "cardsSendsCvv" : "cardsSendsCard"), hint(formatList(route.currencies))],
     ...forwards ? [counts2(ofRoute(route.name))] : []
   ];
-  const removed = (forwards ?? []).filter(({ route }) => !routes.some(({ name }) => name === route)).map((one) => [userText(one.route), h("span", "soft", t("cardsRouteRemoved")), null, counts2(one)]);
+  const removed = (forwards ?? []).filter(({ route }) => !routes.some(({ name: name2 }) => name2 === route)).map((one) => [userText(one.route), h("span", "soft", t("cardsRouteRemoved")), null, counts2(one)]);
   const rows = [...routes.map(row3), ...removed];
   if (rows.length === 0) return empty(t("cardsNoRoutes"), withCode(t("cardsNoRoutesAdvice")));
   return table(
@@ -7603,11 +7467,11 @@ function elsewhere({ home, home_url, is_home_reachable, backup }) {
   ];
 }
 function domainCard(domain, forwards, thisNode) {
-  const { name, home, stored } = domain;
+  const { name: name2, home, stored } = domain;
   const kind = forwards?.some(({ counts: counts3 }) => counts3.length > 0) ? "payment" : "admin";
-  const activity3 = h("a", { href: linkToActivity(kind, { key: name }) }, t("keysActivity"));
+  const activity3 = h("a", { href: linkToActivity(kind, { key: name2 }) }, t("keysActivity"));
   return card(
-    [[userText(name), stateBadges(domain)], activity3],
+    [[userText(name2), stateBadges(domain)], activity3],
     forwards && forwardsInDoubt(domain, forwards),
     home !== thisNode && elsewhere(domain),
     stored && [facts3(domain, stored), keysTable(stored)],
@@ -7618,7 +7482,7 @@ function domainCard(domain, forwards, thisNode) {
 }
 function domainCards({ domains, forwards }, thisNode) {
   if (domains.length === 0) return h("div", "card", empty(t("cardsNoMatch")));
-  const ofDomain = ({ name, home }) => home === thisNode && typeof forwards !== "string" ? forwards.routes.filter(({ domain }) => domain === name) : null;
+  const ofDomain = ({ name: name2, home }) => home === thisNode && typeof forwards !== "string" ? forwards.routes.filter(({ domain }) => domain === name2) : null;
   return [
     typeof forwards === "string" ? notice("warn", t("cardsForwardsFailed", forwards)) : forwards.behind > 0 && notice("warn", t("cardsIndexing")),
     domains.map((domain) => domainCard(domain, ofDomain(domain), thisNode))
@@ -7676,14 +7540,14 @@ async function isMadeBy(spki, [authenticatorData, clientData, signature]) {
 
 // src/ceremony/record.ts
 function roleOf({ role, node }) {
-  const name = role === "administrator" || role === "witness" ? t(`ceremonyRole ${role}`) : role;
-  return node ? t("roleOfNode", name, node) : name;
+  const name2 = role === "administrator" || role === "witness" ? t(`ceremonyRole ${role}`) : role;
+  return node ? t("roleOfNode", name2, node) : name2;
 }
 var renderDigest = async (digest) => [
   h("div", "", h("strong", "", await wordsOf(digest))),
   code(toHex(digest))
 ];
-var renderName = ({ name, full_name }) => [userText(full_name), " (", userText(name), ")"];
+var renderName = ({ name: name2, full_name }) => [userText(full_name), " (", userText(name2), ")"];
 async function renderKey({ key }) {
   const spki = spkiOf(key);
   return spki ? [t("passkeyFingerprint"), await renderDigest(await sha256(spki))] : code(key);
@@ -7884,8 +7748,8 @@ async function signerOf(opened) {
 }
 function save({ record, file }, signer) {
   const label = record.kind === "exception" ? `exception-${record.body.number}` : record.kind;
-  const name = `${label}.${signer?.name ?? "passkey"}.signed-${file.assertions.length}.json`;
-  download(name, "application/json", [`${JSON.stringify(file)}
+  const name2 = `${label}.${signer?.name ?? "passkey"}.signed-${file.assertions.length}.json`;
+  download(name2, "application/json", [`${JSON.stringify(file)}
 `]);
 }
 async function renderActions(nodeInfo, opened, statusArea, onSigned) {
@@ -8730,14 +8594,14 @@ function pathSection({ path, role, addresses }, qrCodes, showsQr) {
     others.length > 0 && collapsible(t(isWatched ? "keysOtherBitcoin" : "keysUnwatchedBitcoin"), others)
   );
 }
-function deriveForm(name, qrCodes) {
+function deriveForm(name2, qrCodes) {
   const input = h("input", { placeholder: "m/0/7", required: "", autocapitalize: "off", spellcheck: "false" });
   const [status, result] = [new StatusArea(), h("div", { "aria-live": "polite" })];
   const form = status.form([field(t("keysDerivePath"), input)], t("keysDerive"), "", async () => {
     fill(result);
     const path = input.value.trim();
     if (!PATH.test(path)) return status.show("bad", t("keysBadPath"));
-    fill(result, pathSection(await call("derive", { name, path }), qrCodes, true));
+    fill(result, pathSection(await call("derive", { name: name2, path }), qrCodes, true));
   });
   return h("div", "key-path", form, status.element, result);
 }
@@ -8836,9 +8700,9 @@ function heading({ key }) {
     state2 !== "active" && notice(state2 === "frozen" ? "bad" : "warn", withCode(t(`keyStateHelp ${state2}`)))
   ];
 }
-async function keyDetail(session, name) {
+async function keyDetail(session, name2) {
   const back = h("a", { class: "key-back", href: "#keys" }, t("keysBack"));
-  const found = await call("key", { name }).catch((error) => {
+  const found = await call("key", { name: name2 }).catch((error) => {
     if (error instanceof ApiError && error.body.reason === "KEY_NOT_FOUND") return null;
     throw error;
   });
@@ -8875,8 +8739,8 @@ function keyTable({ keys: all }) {
   ];
   return table([t("keysKey"), t("state"), t("keysAddress"), [t("keysBalances"), "number"]], all.map(row3));
 }
-async function keys2(session, name) {
-  if (name) return keyDetail(session, name);
+async function keys2(session, name2) {
+  if (name2) return keyDetail(session, name2);
   const fetchPage = () => call("keys", position);
   const first = await fetchPage();
   if (first.visible === 0)
@@ -9042,710 +8906,21 @@ function renderRule({ head: head3, conditions, approvals: approvals3, attestatio
 }
 var renderContent = (content5) => "limit" in content5 ? renderPhrase(limitSentence(content5.limit)) : renderRule(ruleWords(content5.rule, content5.vocabulary));
 
-// src/text/policy-changes.ts
-var changes2 = {
-  description: [
-    ["{basic}", "{0}"],
-    ["{revoking}{stillSigns}", "{0}{1}"]
-  ],
-  revoking: [["{basic}; may revoke {right*}", "{0}；可能收回以下权限：{1}"]],
-  right: [["{protection} from {name}", "{1} 的{0}权"]],
-  stillSigns: [
-    ["", ""],
-    [
-      "; the passkey keeps working until the time lock ends. To stop its approvals and bundle signatures immediately, first propose a bundle that sets `admin = false` on it and removes the user from all approver groups",
-      "；时间锁结束前，该通行密钥仍然有效。如需立即禁止它审批和签署策略包，请先提交一个策略包，为它设置 `admin = false`，并将该用户移出所有审批组"
-    ]
-  ],
-  basic: [
-    ["a permit is added", "新增一条允许规则"],
-    ["a forbid is added", "新增一条禁止规则"],
-    ["a permit is removed", "删除一条允许规则"],
-    ["a forbid is removed", "删除一条禁止规则"],
-    [
-      "a permit is removed with {name}, the only client it applied to",
-      "删除一条允许规则，它仅适用于一并移除的客户端 {0}"
-    ],
-    [
-      "a forbid is removed with {name}, the only client it applied to",
-      "删除一条禁止规则，它仅适用于一并移除的客户端 {0}"
-    ],
-    [
-      "a permit is removed whose evaluation could fail, and such a failure denies the request",
-      "删除一条求值可能出错的允许规则，而求值出错会使请求被拒绝"
-    ],
-    ["the rule's effect, scope or conditions have changed", "规则的效果、范围或条件有变更"],
-    ["the rules deny a freeze or a veto that they permitted", "规则将拒绝此前允许的冻结或否决"],
-    ["payments are no longer checked under these other identifiers: {code*}", "付款不再按以下其他账户标识检查：{0}"],
-    [
-      "the rules name other BICs, which changes `context.payment.banks`",
-      "规则中出现的 BIC 有变更，这会改变 `context.payment.banks`"
-    ],
-    ["approvals change from {quorums} to {quorums}", "所需审批由“{0}”改为“{1}”"],
-    ["the approval window changes from {duration} to {duration}", "审批时限由 {0}改为 {1}"],
-    ["a limit is added", "新增一项限额"],
-    ["a limit is removed", "删除一项限额"],
-    ["a limit is removed with {name}, the only client it applied to", "删除一项限额，它仅适用于一并移除的客户端 {0}"],
-    ["a limit is removed with the only route it applied to", "删除一项限额，它仅适用于一并移除的路由"],
-    ["the limit is lower", "限额降低"],
-    ["the limit is higher", "限额提高"],
-    [
-      "the limit's window is longer; budgets in use are blocked for up to the difference, unless the limit gets a new ID",
-      "限额的时间窗口变长；除非为该限额换用新的 ID，否则使用中的额度将暂时不可用，最长为新旧窗口之差"
-    ],
-    [
-      "an asset has another symbol, which restarts the count for that asset",
-      "某项资产改用其他符号，该资产因而重新开始计数"
-    ],
-    ["the limit gets a new ID, which restarts its count", "限额换用新的 ID，因而重新开始计数"],
-    ["the limit counts by other fields, which restarts its count", "限额改按其他字段统计，因而重新开始计数"],
-    ["the limit counts in a smaller unit, which restarts its count", "限额改用更小的单位统计，因而重新开始计数"],
-    [
-      "the limit counts in a larger unit; budgets in use are blocked for up to its window, unless the limit gets a new ID, which restarts its count",
-      "限额改用更大的单位统计；使用中的额度将暂时不可用，最长为一个时间窗口，除非为该限额换用新的 ID 并重新开始计数"
-    ],
-    [
-      "the new edition identifies some bank accounts differently, which restarts the count for those payees",
-      "新版策略格式对部分银行账户的识别方式不同，这些收款方因而重新开始计数"
-    ],
-    ["the limit's scope or window has changed", "限额的范围或时间窗口有变更"],
-    ["{number} {verb}: {entry*}", "{1} {0} 项：{2}"],
-    ["payee names change: {naming*}", "收款方名称变更：{0}"],
-    ["payee {payee} gets the additional address {code*}", "收款方“{0}”新增地址 {1}"],
-    ["the address of payee {payee} changes from {code*} to {code*}", "收款方“{0}”的地址由 {1} 改为 {2}"],
-    ["{number} more payees get another address", "另有 {0} 个收款方的地址将变更"],
-    ["the approver is added", "新增此用户"],
-    ["the approver is removed", "移除此用户"],
-    ["the approver group is added: {name+}", "新增审批组，成员：{0}"],
-    ["added to the approver group: {name+}", "加入审批组：{0}"],
-    ["{leaving}", "{0}"],
-    [
-      "{leaving}; {name+} can then approve or sign bundles with synced passkeys",
-      "{0}；此后 {1} 可用可同步的通行密钥审批或签署策略包"
-    ],
-    ["the approver group {whether} requires device-bound passkeys", "此审批组{0}要求使用设备绑定的通行密钥"],
-    ["{operating}", "{0}"],
-    ["{operating}, but can freeze, unfreeze, veto and cancel as them", "{0}，但可以其身份冻结、解冻、否决和取消"],
-    ["no longer operates {name+}, and may approve their requests", "不再操作客户端 {0}，因而可以批准其请求"],
-    ["the admin is added", "新增此管理员"],
-    ["the admin is removed", "移除此管理员"],
-    [
-      "the number of admins who must sign changes from {adminCount} to {adminCount}",
-      "须签署的管理员人数由 {0} 改为 {1}"
-    ],
-    ["key {code} is added", "新增密钥 {0}"],
-    ["key {code} is removed", "移除密钥 {0}"],
-    ["rp_id changes from {name} to {name}", "`rp_id` 由 {0} 改为 {1}"],
-    [
-      "the number of consoles needed for a passkey approval changes from {number} to {number}",
-      "通行密钥审批所需的控制台数量由 {0} 改为 {1}"
-    ],
-    ["the console URL {url} is {verb}", "{1}控制台地址 {0}"],
-    [
-      "the {passkeyKind} passkey {label}{adminNote} is {verb}; fingerprint: {fingerprint}",
-      "{3}{0}的通行密钥{1}{2}；指纹：{4}"
-    ],
-    ["a view is {verb}: {view}", "{0}查看权限：{1}"],
-    ["the client is added ({client})", "新增此客户端（{0}）"],
-    ["the client is removed ({client})", "移除此客户端（{0}）"],
-    ["the client moves from tenant {name} to {name}", "客户端由租户 {0} 移至租户 {1}"],
-    ["the client joins group {name}", "客户端加入 {0} 组"],
-    ["the client leaves group {name}", "客户端退出 {0} 组"],
-    ["the client's intent key has changed", "客户端的请求签名密钥有变更"],
-    ["TLS key {code} is added", "新增 TLS 密钥 {0}"],
-    ["TLS key {code} is removed", "移除 TLS 密钥 {0}"],
-    ["the node is added", "新增此节点"],
-    ["the node is removed", "移除此节点"],
-    ["the node's machine is replaced", "更换此节点的机器"],
-    ["the node's address, role or TLS keys have changed", "节点的地址、角色或 TLS 密钥有变更"],
-    ["the fault tolerance of voting has changed", "投票的容错设置有变更"],
-    ["the key is declared lost", "声明此密钥已丢失"],
-    [
-      "the cluster's name, the order of its nodes or its earlier voters have changed",
-      "集群的名称、节点顺序或以往的投票节点有变更"
-    ],
-    [
-      "key {name} no longer needs a ceremony, and may sign whatever the rules permit",
-      "密钥 {0} 不再需要仪式，可签署规则允许的任何内容"
-    ],
-    ["key {name} signs only its trial message until its ceremony is closed", "仪式结束前，密钥 {0} 只能签署试签消息"],
-    [
-      "key {name} signs only if it is the key of this closed ceremony",
-      "密钥 {0} 只有确为这场已结束仪式的密钥时才能签名"
-    ],
-    [
-      "the ceremony of key {name} is closed, and the key may sign whatever the rules permit",
-      "密钥 {0} 的仪式结束，该密钥可签署规则允许的任何内容"
-    ],
-    [
-      "the ceremony of key {name} is closed UNDER ANOTHER SCRIPT, and the key may sign whatever the rules permit",
-      "密钥 {0} 的仪式结束，【但所用的是另一份脚本】，该密钥可签署规则允许的任何内容"
-    ],
-    ["the open ceremony of key {name} has another script", "密钥 {0} 尚未结束的仪式改用另一份脚本"],
-    [
-      "the ceremony of key {name} is reopened, and its transcript is dropped",
-      "密钥 {0} 的仪式重新开始，原有的仪式记录作废"
-    ],
-    [
-      "the ceremony of key {name} has another script, transcript or key identity",
-      "密钥 {0} 的仪式脚本、仪式记录或密钥标识有变更"
-    ],
-    ["a {cardTable} is removed", "移除一个{0}"],
-    ["a {cardTable} is added: {destination}", "新增一个{0}：{1}"],
-    ["the {cardTable} has changed: {destination}", "{0}有变更：{1}"],
-    ["assets or their decimals have changed", "资产或其小数位数有变更"],
-    ["contracts or their ABIs have changed", "合约或其 ABI 有变更"],
-    ["batches through the {batchContract} are no longer decoded", "不再解析经由 {0} 的批量交易"],
-    ["batches through the {batchContract} are decoded as payments", "经由 {0} 的批量交易将解析为付款"],
-    ["the network or network settings of key {name} have changed", "密钥 {0} 的网络或网络设置有变更"],
-    ["the treasury or deposit paths of key {name} have changed", "密钥 {0} 的资金库路径或充值路径有变更"],
-    ["risk provider {name} {providerChange}", "风控服务商 {0}：{1}"],
-    ["the time lock changes from {duration} to {duration}", "时间锁由 {0}改为 {1}"],
-    ["the maximum validity changes from {duration} to {duration}", "最长有效期由 {0}改为 {1}"],
-    [
-      "the bundle edition changes from {number} to {number}, which affects how requests are decoded, charged and displayed",
-      "策略格式由第 {0} 版改为第 {1} 版，这会影响请求的解析、限额计算和显示方式"
-    ],
-    [
-      "the threshold ECDSA engine changes from legacy to native; this cannot be undone; keys, addresses and backups stay valid",
-      "门限 ECDSA 由旧引擎切换到原生引擎；此变更无法撤销；密钥、地址和备份保持有效"
-    ],
-    ["the threshold ECDSA engine changes from native to legacy", "门限 ECDSA 由原生引擎切换到旧引擎"]
-  ],
-  verb: [
-    ["added", "新增"],
-    ["removed", "移除"]
-  ],
-  quorums: [
-    ["none", "无需审批"],
-    ["{quorum+}", "{0}"]
-  ],
-  quorum: [["{number} of {name}", "{1} 组 {0} 人"]],
-  naming: [
-    ["{code} is called {payee}", "{0} 命名为“{1}”"],
-    ["{code} has no name", "{0} 不再有名称"]
-  ],
-  leaving: [
-    ["the approver group is removed", "删除此审批组"],
-    ["removed from the approver group: {name+}", "移出审批组：{0}"]
-  ],
-  whether: [
-    ["now", "现在"],
-    ["no longer", "不再"]
-  ],
-  operating: [["now operates {name+}, and cannot approve their requests", "开始操作客户端 {0}，因而不能批准其请求"]],
-  adminCount: [
-    ["none", "“未设置”"],
-    ["{number}", "{0}"]
-  ],
-  passkeyKind: [
-    ["synced", "可同步"],
-    ["device-bound", "设备绑定"]
-  ],
-  label: [['"{quoted}"', "“{0}”"]],
-  adminNote: [
-    ["", ""],
-    [", which signs bundles,", "（可签署策略包）"]
-  ],
-  client: [["tenant {name}, groups {clientGroups}", "租户：{0}；组：{1}"]],
-  clientGroups: [
-    ["none", "无"],
-    ["{group+}", "{0}"]
-  ],
-  destination: [
-    ["cards of token domain {name} go to {url}", "令牌域 {0} 的银行卡数据将发往 {1}"],
-    ["exports are encrypted to {recipientKey}", "导出的数据将加密给 {0}"]
-  ],
-  providerChange: [
-    ["is added", "新增"],
-    ["is removed", "移除"],
-    ["has fewer keys or models", "密钥或模型减少"],
-    ["has different keys, models, scores or verdicts", "密钥、模型、评分或结论有变更"]
-  ],
-  // Other parts of the policy crate write the following values.
-  protection: [
-    ["freeze", "冻结"],
-    ["veto_policy", "否决"]
-  ],
-  duration: [
-    ["{number}d", "{0} 天"],
-    ["{number}h", "{0} 小时"],
-    ["{number}m", "{0} 分钟"],
-    ["{number} ms", "{0} 毫秒"]
-  ],
-  entry: [
-    ["{code}", "{0}"],
-    ["{code} ({payee})", "{0}（{1}）"]
-  ],
-  cardTable: [
-    ["route", "路由"],
-    ["recipient", "接收方"]
-  ],
-  recipientKey: [["OpenPGP key {code} for token domain {name}{until}", "OpenPGP 密钥 {0}（用于令牌域 {1}{2}）"]],
-  until: [
-    ["", ""],
-    [", until {code}", "，有效期至 {0}"]
-  ],
-  batchContract: [["{name} contract {code} on {code}", "{2} 上的 {0} 合约 {1}"]],
-  view: [["{name} sees {seen}", "{0} 组可查看{1}"]],
-  seen: [
-    ["{seenPart}", "{0}"],
-    ["{seenPart} and {seen}", "{0}，以及{1}"]
-  ],
-  seenPart: [
-    ["the requests of all tenants{seenKeys}", "所有租户的请求{0}"],
-    ["the requests of {name+}{seenKeys}", "租户 {0} 的请求{1}"],
-    ["the rules", "策略页面"],
-    ["the nodes", "运维页面"]
-  ],
-  seenKeys: [
-    ["", ""],
-    [" with the keys {name+}", "（仅限密钥 {0}）"]
-  ]
-};
-
-// src/text/policy-drafts.ts
-var splits = {
-  change: [
-    ["{file}: {description}", "{0}：{1}"],
-    ["{file} {name}: {description}", "{0} {1}：{2}"]
-  ],
-  deferred: [["{change} ({whyDeferred})", "{0}（{1}）"]],
-  whyDeferred: [
-    ["it cannot be separated from the other changes automatically", "无法自动将它与其他变更分开"],
-    ["removing a right to freeze or veto is always time-locked", "收回冻结权或否决权始终受时间锁约束"],
-    [
-      "nodes cannot verify that it is only restrictive; a new forbid needs no time lock",
-      "节点无法确认它只会收紧策略；新增禁止规则则无需等待时间锁"
-    ],
-    ["without the permissive changes, {file} is invalid: {english}", "若不含放宽类变更，{0} 将无效：{1}"],
-    ["without the other changes, it is permissive: {change}", "若不含其他变更，它属于放宽类变更：{0}"]
-  ],
-  interruption: [
-    ["{change}; but this waits: {change*}", "{0}；但以下变更仍须等待：{1}"],
-    ["requests of {name} cannot get the approvals for rule {name}", "{0} 的请求无法获得规则 {1} 所需的批准"],
-    ["test case {label} gives: {outcome}", "测试用例{0}的结果为：{1}"],
-    ["{notYet}{noLonger}", "{0}{1}"],
-    [
-      "no rule can permit a transfer or an allowance to {entry*}",
-      "任何规则都不能允许向以下收款方转账或授予代扣额度：{0}"
-    ]
-  ],
-  notYet: [["rules that require list {name} do not permit {entry*} yet", "要求名单 {0} 的规则尚不允许付款给 {1}"]],
-  noLonger: [
-    ["", ""],
-    [", and no longer permit {entry*}", "，且不再允许付款给 {0}"]
-  ]
-};
-var outcomes = {
-  outcome: [["{verdict}{outcomeReason}{byRules}{charges}", "{0}{1}{2}{3}"]],
-  verdict: [
-    ["permit", "允许"],
-    ["deny", "拒绝"],
-    ["needs approval", "需审批"],
-    ["needs-approval", "需审批"]
-  ],
-  outcomeReason: [
-    ["", ""],
-    [", {reason}", "：{0}"],
-    [" {reason}", "：{0}"]
-  ],
-  byRules: [
-    ["", ""],
-    [", by {ruleIds+}", "；相关规则：{0}"]
-  ],
-  charges: [
-    ["", ""],
-    [", nothing charged", "；不计入限额"],
-    [", {charge+}", "；计入限额：{0}"]
-  ],
-  charge: [["{number} units of {name}", "{1}（{0} 个最小单位）"]]
-};
-
-// src/text/policy-warnings.ts
-var warnings = {
-  warning: [
-    ["{file}:{number}:{number}: {problem}", "{0} 第 {1} 行第 {2} 列：{3}"],
-    ["{file}: {problem}", "{0}：{1}"],
-    [
-      "nobody can unfreeze: a freeze would last until a time-locked bundle corrects that; permit a client to `unfreeze`, with approvals that it can get",
-      "无人能够解冻：冻结将一直持续，直到更正此问题的策略包度过时间锁；请允许某个客户端执行 `unfreeze`，并确保它能获得所需的审批"
-    ],
-    [
-      "list {given} lets any Solana token account on it be paid without naming its owner, although no permit requires the list; use edition 4",
-      "没有允许规则要求名单 {0}，但其中的 Solana 代币账户无需指明所有者即可收款；请使用第 4 版策略格式"
-    ],
-    [
-      "permit {given} lets approvers pay a Solana address without a private key; use edition 4",
-      "允许规则 {0} 使审批人可以向没有私钥的 Solana 地址付款；请使用第 4 版策略格式"
-    ],
-    [
-      "rule {given} can fail to evaluate, and is then ignored for allowances of unlisted tokens; use edition 4",
-      "规则 {0} 求值可能出错，出错时对未列出代币的代扣额度不起作用；请使用第 4 版策略格式"
-    ],
-    [
-      "permit {given} cannot tell who will control a new Solana account; use edition 4",
-      "允许规则 {0} 无法分辨新的 Solana 账户将由谁控制；请使用第 4 版策略格式"
-    ],
-    [
-      "this bundle restarts the count of limit {given}, so its budget can be spent again",
-      "此策略包使限额 {0} 重新开始计数，其额度因而可以再次使用"
-    ],
-    [
-      "this takes effect immediately, but may permit more, and edition 4 would time-lock it: {change}",
-      "以下变更立即生效，但可能放宽权限，在第 4 版策略格式下会受时间锁约束：{0}"
-    ],
-    [
-      "under edition 4, list {given} no longer vouches for Solana token accounts, because no permit requires it; payments to them must name the owner",
-      "在第 4 版策略格式下，名单 {0} 不再为 Solana 代币账户担保，因为没有允许规则要求它；向这些账户付款须指明所有者"
-    ],
-    [
-      "under edition 4, permit {given} no longer allows a Solana address without a private key, unless it reads `context.tx.to_program`",
-      "在第 4 版策略格式下，允许规则 {0} 不再允许没有私钥的 Solana 地址，除非它读取 `context.tx.to_program`"
-    ],
-    [
-      "under edition 4, a Solana instruction in rule {given} has another name if it gives an account to somebody else; add the variants that the rule should cover",
-      "在第 4 版策略格式下，规则 {0} 中的 Solana 指令若把账户交给他人，将使用另一个名称；请补上该规则应涵盖的变体"
-    ],
-    ["no rule permits anything: every request will be denied", "没有任何允许规则：所有请求都将被拒绝"],
-    [
-      "permit {given} does not bound the fee (context.tx.fee): unless a forbid does, the key's coins can all go to fees",
-      "允许规则 {0} 未限制手续费（`context.tx.fee`）：除非有禁止规则加以限制，否则密钥的资金可能全部耗在手续费上"
-    ],
-    [
-      "{number} of {number} admins can sign a bundle: that many can remove the others immediately, and the others could do the same; require more than half",
-      "{1} 名管理员中有 {0} 名即可签署策略包：他们可以立即移除其他管理员，反之亦然；请要求半数以上签署"
-    ],
-    [
-      "permit {given} allows {name} without a scope, in a cluster with several tenants; it affects {otherTenants}",
-      "集群有多个租户，而允许规则 {0} 未限定 {1} 的范围；它会影响{2}"
-    ],
-    [
-      "permit {given} requires {number} of {name}, which requests from client {given} can never get: only {number} of {name} may approve them, because a client's operators do not count ({name+}); require fewer approvals, or add approvers to the group",
-      "允许规则 {0} 需要 {2} 中的 {1} 人审批，客户端 {3} 的请求永远无法满足：客户端的操作员（{6}）不计入，因此 {5} 中只有 {4} 人可以审批；请减少所需的审批，或向该组添加审批人"
-    ],
-    ["list {given} is empty: no address is in it", "名单 {0} 为空：其中没有任何地址"],
-    [
-      "{number} approver or admin keys come from the example bundle: anyone can sign with them",
-      "有 {0} 个审批人或管理员密钥来自示例策略包：任何人都能用它们签名"
-    ],
-    [
-      "{unpriced} has no `rent_per_byte`: rules and limits may count as little as a tenth of the rent; set the network's price for the key in networks.toml",
-      "{0}未设置 `rent_per_byte`：规则和限额计入的租金可能只有实际的十分之一；请在 `networks.toml` 中为密钥设置该网络的价格"
-    ]
-  ],
-  otherTenants: [
-    [
-      'the bundle of all tenants: if that is intended, add `resource == Key::"*"`',
-      '所有租户的策略包：如确属有意，请添加 `resource == Key::"*"`'
-    ],
-    [
-      'all keys, including those of other tenants: add `when { context.freeze.scope == "key" }`, or name "all" there if that is intended',
-      '所有密钥，包括其他租户的密钥：请添加 `when { context.freeze.scope == "key" }`；如确属有意，请在其中写明 `"all"`'
-    ]
-  ],
-  unpriced: [
-    ["Solana key {given}", "Solana 密钥 {0} "],
-    ["Solana's main network", "Solana 主网"]
-  ],
-  given: [["`{literal}`", "{0}"]],
-  problem: [
-    ["permit {given} {gap}", "允许规则 {0} {1}"],
-    ["{given} may be mistyped: {whyTypo}", "{0} 可能有误：{1}"],
-    ["this limit never applies: {whyUnused}", "此限额永远不会生效：{0}"],
-    ["key {given} is named only here; did you mean {given}?", "密钥 {0} 只在此处出现；是否应为 {1}？"],
-    [
-      "key {given} is {given} elsewhere in the bundle, and key names are case-sensitive; use one spelling",
-      "密钥 {0} 在策略包的其他位置写作 {1}，而密钥名称区分大小写；请统一写法"
-    ],
-    [
-      "{given} is {number}, because the digits after a point are decimals; write {given} if you mean thousands, otherwise {given}",
-      "{0} 等于 {1}，因为点号后的数字是小数；如果点号是千位分隔符，请写 {2}，否则请写 {3}"
-    ],
-    [
-      "route {given} can charge any amount in {name+}, because a limit counts only its own `asset`; add a limit for each currency, or remove the currency from the route",
-      "路由 {0} 可以用 {1} 扣取任意金额，因为限额只统计自己的 `asset`；请为每个币种添加限额，或从路由中移除该币种"
-    ],
-    [
-      "no route in routes.toml has this file as its `body`; delete the file",
-      "`routes.toml` 中没有路由以此文件为 `body`；请删除此文件"
-    ],
-    [
-      "there is no {node} {given}; nodes are defined in roster.toml, so passkey signatures from this console URL are not accepted",
-      "{0} {1} 不存在；节点在 `roster.toml` 中定义，因此来自此控制台地址的通行密钥签名不会被接受"
-    ],
-    [
-      "a payment file may identify bank {given} differently, or only by the IBAN, and this condition would miss it; use `context.payment.banks.contains(...)`, which checks every identifier (requires bundle edition 2)",
-      "付款文件可能用其他方式或仅用 IBAN 标识银行 {0}，此条件会漏掉这些情况；请改用 `context.payment.banks.contains(...)`，它会检查所有标识（需要第 2 版策略格式）"
-    ],
-    ["no member ever equals {given}; use `in` to test membership", "任何成员都不会等于 {0}；请用 `in` 判断成员关系"],
-    [
-      "{given} is never both {given} and {given}, so this condition never holds; use `||` to match either",
-      "{0} 不可能既是 {1} 又是 {2}，因此此条件永不成立；如需匹配其中之一，请使用 `||`"
-    ],
-    [
-      "typed data of the type {given} is decided under the action {given}, so this rule does not match it; name that action",
-      "{0} 类型的结构化数据按操作 {1} 判定，因此此规则不会匹配它；请写明该操作"
-    ],
-    [
-      "{given} has a typing error: its mixed-case checksum (EIP-55) does not match; copy the address again, or write it in lower case if you are sure of each digit",
-      "{0} 有输入错误：大小写校验和（EIP-55）不符；请重新复制地址，如果确信每一位都正确，也可以全部写成小写"
-    ],
-    ["{given} never matches: this {written} is written {given}", "{0} 永远不会匹配：此{1}应写作 {2}"],
-    [
-      "the lines end with carriage returns alone, as on old Macs; save the file with Unix or Windows line endings",
-      "各行仅以回车符结尾（旧式 Mac 格式）；请用 Unix 或 Windows 换行符保存文件"
-    ]
-  ],
-  node: [["node", "节点"]],
-  written: [
-    ["address", "地址"],
-    ["chain", "链"],
-    ["number", "数字"],
-    ["byte string", "字节串"],
-    ["bank account", "银行账户"]
-  ],
-  gap: [
-    [
-      "lets batch payouts past limit {given}, which counts only the action `sign`; {remedy}. Without its `action`, the limit denies such requests",
-      "会让批量付款绕过限额 {0}，因为该限额只统计操作 `sign`；{1}。若去掉该限额的 `action`，它会拒绝此类请求"
-    ],
-    [
-      'grants allowances, which limit {given} does not count, so a spender could take more than that limit; add a limit with `action = "sign_allowance"`',
-      '可授予代扣额度，而限额 {0} 不统计代扣额度，被授权方因而可以转走超过该限额的资金；请添加带有 `action = "sign_allowance"` 的限额'
-    ],
-    [
-      'funds deposit addresses with {fundedAsset}, and no amount limit counts that, so a thief could move the treasury to their own deposit address; add a limit with `action = "fund_deposit"`',
-      '可向充值地址转入{0}，却没有金额限额统计这些转入，盗用者可借此把资金库转到自己的充值地址；请添加带有 `action = "fund_deposit"` 的限额'
-    ],
-    [
-      'allows consolidations, and no limit counts their fees, so endless sweeps could burn the balance; add a limit with `action = "fee"`',
-      '允许归集，却没有限额统计其手续费，反复归集可能耗尽余额；请添加带有 `action = "fee"` 的限额'
-    ],
-    [
-      "is for `consolidate`, which needs a treasury path; set `treasury` for the key in wallets.toml",
-      "用于 `consolidate`，而该操作需要资金库路径；请在 `wallets.toml` 中为该密钥设置 `treasury`"
-    ],
-    [
-      'is for `sign` with the method "consolidate", but sweeps from the deposit paths of key {name} to its treasury are the action `consolidate`; add a permit for that action',
-      "用于方法为 `consolidate` 的 `sign`，但从密钥 {0} 的充值路径到资金库的归集属于操作 `consolidate`；请为该操作添加允许规则"
-    ]
-  ],
-  fundedAsset: [
-    ["any asset", "任意资产"],
-    ["{name}", " {0}"]
-  ],
-  remedy: [
-    [
-      "write `edition = 3` in bundle.toml, list the batch contracts under [[batch]] in contracts.toml, and narrow or remove this rule",
-      "请在 `bundle.toml` 中写入 `edition = 3`，在 `contracts.toml` 的 `[[batch]]` 下列出批量合约，并收窄或删除此规则"
-    ],
-    [
-      "a batch that is not understood in full is opaque, so limit this rule to other chains or contracts",
-      "未能完整解析的批量交易按无法解析的内容处理，请将此规则限定于其他链或合约"
-    ],
-    [
-      "list the Safe or the account under [[batch]] in contracts.toml, or make this rule require another `context.typed.primary`",
-      "请在 `contracts.toml` 的 `[[batch]]` 下列出该 Safe 或账户，或让此规则要求其他 `context.typed.primary`"
-    ],
-    [
-      "list the contract under [[batch]] in contracts.toml, and remove this rule",
-      "请在 `contracts.toml` 的 `[[batch]]` 下列出该合约，并删除此规则"
-    ]
-  ],
-  whyTypo: [
-    ["the known type is {given}, and type names are case-sensitive", "已知的类型是 {0}，而类型名称区分大小写"],
-    [
-      "the list has no entries of this kind; blockchain requests use addresses, and payment files use bank accounts",
-      "名单中没有此类条目；区块链请求使用地址，付款文件使用银行账户"
-    ],
-    ["assets.toml does not name this chain", "`assets.toml` 中没有这条链"],
-    [
-      "assets.toml does not have this network's coin, so all its transactions are opaque",
-      "`assets.toml` 中没有此网络的原生币，因此其所有交易都无法解析"
-    ],
-    [
-      "it never matches, because a path is written `m` or `m/0/7`, without hardened steps",
-      "它永远不会匹配，因为路径应写作 `m` 或 `m/0/7`，且不含强化派生"
-    ],
-    [
-      "it never matches, because `==` does not expand `*`; use `like`",
-      "它永远不会匹配，因为 `==` 不会展开 `*`；请使用 `like`"
-    ],
-    [
-      "ISO 20022 has no such service level; service levels are upper-case codes such as `SEPA`, `URGP` and `NURG`",
-      "ISO 20022 没有此服务级别；服务级别是大写代码，如 `SEPA`、`URGP` 和 `NURG`"
-    ],
-    [
-      "ISO 20022 codes consist of upper-case letters and digits, such as `INST`",
-      "ISO 20022 代码由大写字母和数字组成，如 `INST`"
-    ],
-    ["there is an invisible character in it", "其中含有不可见字符"]
-  ],
-  whyUnused: [
-    ["no permit lets anybody use its key", "没有任何规则允许使用它的密钥"],
-    [
-      "card actions use a token domain, not a key; set `domain` instead",
-      "银行卡操作使用令牌域而非密钥；请改设 `domain`"
-    ],
-    [
-      "this action is for keys, and not for a token domain; set `key` instead of `domain`",
-      "此操作用于密钥而非令牌域；请将 `domain` 改为 `key`"
-    ],
-    [
-      "this action moves nothing; leave out `asset`, `to` and `list`",
-      "此操作不转移资产；请去掉 `asset`、`to` 和 `list`"
-    ],
-    ["its `to` is not in its `list`", "它的 `to` 不在它的 `list` 中"],
-    [
-      "fees are counted as an amount; set `asset` and `max` instead of `count`",
-      "手续费按金额统计；请将 `count` 改为 `asset` 和 `max`"
-    ],
-    [
-      "a fee has no payee; leave out `to` and `list`, and do not count by `to`",
-      "手续费没有收款方；请去掉 `to` 和 `list`，也不要按 `to` 分别统计"
-    ],
-    [
-      "fees are paid in a chain's own coin; set `asset` to one, such as ETH",
-      "手续费以链的原生币支付；请将 `asset` 设为原生币，如 ETH"
-    ],
-    ["only the action `forward` has a `route`", "只有操作 `forward` 才有 `route`"],
-    ["card actions have no payee; leave out `to` and `list`", "银行卡操作没有收款方；请去掉 `to` 和 `list`"],
-    [
-      "its `asset` is not a currency in which a route charges; see routes.toml",
-      "没有路由以它的 `asset` 为扣款币种；请查看 `routes.toml`"
-    ],
-    ["its `route` is for another token domain", "它的 `route` 属于另一个令牌域"]
-  ]
-};
-
-// src/policy/translate.ts
-var rules = { ...changes2, ...splits, ...outcomes, ...warnings };
-var TOKENS = {
-  number: /\d+(?:\.\d+)?/y,
-  name: /[\w.-]+/y,
-  // The node writes "none" for a client without groups.
-  group: /(?!none\))[\w.-]+/y,
-  ruleIds: /[\w.-]+(?:,[\w.-]+)*/y,
-  file: /[\w./-]+/y,
-  code: /(?!\.\.\.)[^\s,;()]+/y,
-  url: /\S+?(?=[,;]? |\)?$)/y,
-  fingerprint: /[a-z]+(?: [a-z]+){5}/y,
-  reason: /[A-Z][A-Z_]+/y,
-  // Rust escapes the quotes in a label.
-  quoted: /(?<=")(?:[^"\\]|\\.)*/y,
-  literal: /(?<=`)[^`]*/y,
-  // An error in a bundle's file, up to the parenthesis that ends the text.
-  english: /.+(?=\)$)/sy
-};
-var PAYEE_NAME_MAX = 2 * 140;
-var LISTED_MAX3 = 3;
-var [COMMA, ELLIPSIS] = [", ", ", ..."];
-var CLAUSES = ["naming", "change"];
-var REFUSED_IN_NAMES = [
-  /0x[\da-fA-F]{40}/,
-  /[A-Z]{2}\d\d(?=(?:[A-Z]*\d){8})[A-Z\d]{11,30}/,
-  /(?![A-Za-z]{2}\d\d)(?=[A-Za-z]*\d)[A-Za-z\d]{26,}/,
-  /other:\S+\/\S+/
-];
-var NEXT_ENTRY = new RegExp(` (?:${REFUSED_IN_NAMES.map(({ source: source2 }) => source2).join("|")})(?![^\\s,;)])`);
-var SLOT2 = /\{(\w+[+*]?)\}/;
-var plain = (all) => all.map((part) => typeof part === "string" ? part : `\0${part.text}\0`).join("");
-function add(readings, end, found) {
-  const known = readings.get(end);
-  readings.set(end, known === void 0 || known && found && plain(known) === plain(found) ? found : null);
-}
-var Reader = class {
-  constructor(text) {
-    this.text = text;
-  }
-  text;
-  known = /* @__PURE__ */ new Map();
-  read(slot, start) {
-    const key = `${slot} ${start}`;
-    const readings = this.known.get(key) ?? this.readAnew(slot, start);
-    this.known.set(key, readings);
-    return readings;
-  }
-  readAnew(slot, start) {
-    if (/[+*]$/.test(slot)) return this.list(slot.slice(0, -1), start, slot.endsWith("*"));
-    if (slot === "payee") return this.payeeNames(start);
-    const readings = /* @__PURE__ */ new Map();
-    if (Object.hasOwn(TOKENS, slot)) {
-      const kind = slot;
-      TOKENS[kind].lastIndex = start;
-      const text = TOKENS[kind].exec(this.text)?.[0];
-      return text === void 0 ? readings : readings.set(start + text.length, [{ kind, text }]);
-    }
-    const patterns = rules[slot];
-    if (!patterns) throw new Error(`no rule is named ${slot}`);
-    for (const [pattern2, chinese] of patterns)
-      this.match(pattern2.split(SLOT2), start, [], (end, slots) => {
-        const fill2 = (piece, index) => index % 2 ? slots[Number(piece)] ?? [] : piece;
-        add(readings, end, slots.includes(null) ? null : chinese.split(SLOT2).flatMap(fill2));
-      });
-    return readings;
-  }
-  /** `pieces` alternate between fixed words and slots. */
-  match([words = "", slot, ...pieces], start, slots, found) {
-    if (!this.text.startsWith(words, start)) return;
-    if (slot === void 0) found(start + words.length, slots);
-    else
-      for (const [end, one] of this.read(slot, start + words.length)) this.match(pieces, end, [...slots, one], found);
-  }
-  list(item2, start, isShortened) {
-    const [all, separator] = [/* @__PURE__ */ new Map(), CLAUSES.includes(item2) ? "；" : "、"];
-    let lists = this.read(item2, start);
-    for (let count3 = 1; lists.size > 0; count3++) {
-      const longer = /* @__PURE__ */ new Map();
-      for (const [end, list] of lists) {
-        add(all, end, list);
-        if (isShortened && count3 === LISTED_MAX3) {
-          if (this.text.startsWith(ELLIPSIS, end)) add(all, end + ELLIPSIS.length, list && [...list, "……"]);
-        } else if (this.text.startsWith(COMMA, end))
-          for (const [next, one] of this.read(item2, end + COMMA.length))
-            add(longer, next, list && one && [...list, separator, ...one]);
-      }
-      lists = longer;
-    }
-    return all;
-  }
-  /** A name can end anywhere before a semicolon, which nodes refuse in names. */
-  payeeNames(start) {
-    const readings = /* @__PURE__ */ new Map();
-    const [rest = ""] = this.text.slice(start).split(";", 1);
-    const next = NEXT_ENTRY.exec(rest)?.index ?? rest.length;
-    for (let length = 1; length <= Math.min(next, PAYEE_NAME_MAX); length++) {
-      const text = rest.slice(0, length);
-      const isShortened = text.endsWith(ELLIPSIS) && !text.slice(0, -ELLIPSIS.length).includes(COMMA);
-      if (!isShortened) readings.set(start + length, [{ kind: "payee", text }]);
-    }
-    return readings;
-  }
-};
-var translate = (kind, english3) => new Reader(english3).read(kind, 0).get(english3.length) ?? null;
-
 // src/policy/node-words.ts
 var SUMMARY_MAX_CHARS = 512;
 var SIGN_REQUEST = "client - asks to sign with key -";
 var withChecksums = (text) => text.replace(/\b0x[0-9a-f]{40}\b/g, checksummed);
-var english2 = (text) => h("bdi", { lang: "en" }, text);
-function renderValue({ kind, text }) {
-  if (kind === "payee" || kind === "quoted") return h("bdi", "policy-name", text);
-  if (kind === "code" || kind === "url" || kind === "literal") return code(text);
-  if (kind === "english") return english2(text);
-  const sentence2 = kind === "reason" && tryTranslate(text, "");
-  return sentence2 ? [sentence2.replace(/。$/, ""), "（", code(text), "）"] : userText(text);
-}
-function nodeWords(kind, original) {
-  const text = kind === "warning" ? original : withChecksums(original);
-  const parts2 = language === "zh" ? translate(kind, text) : null;
-  if (!parts2) return kind === "outcome" ? h("code", { lang: "en" }, text) : english2(text);
-  return h(
-    "span",
-    "",
-    parts2.map((part) => typeof part === "string" ? withCode(part) : renderValue(part))
-  );
+var checksummedText = (text) => ({
+  code: text.code,
+  english: withChecksums(text.english),
+  values: text.values.map(([name2, value]) => [name2, checksummedText(value)])
+});
+var changeWords = (text) => renderText(checksummedText(text));
+var caseOutcome = (text) => text && (language === "zh" ? renderText(text) : h("code", { lang: "en" }, text.english));
+function replayedOutcome(codes) {
+  if (language !== "zh") return h("code", { lang: "en" }, codes);
+  const [verdict2 = "", reason] = codes.split(" ");
+  return [RENDERERS.term(verdict2), reason && ["：", RENDERERS.reason(reason)]];
 }
 var renderPayment = (payment) => [
   renderLine(readAmount(payment.amount)),
@@ -9803,7 +8978,7 @@ function renderChange(change) {
       badge(looser ? "warn" : "good", t(looser ? "permissive" : "restrictive")),
       h("strong", "", subject2(change))
     ),
-    h("div", "", nodeWords("description", words)),
+    h("div", "", changeWords(words)),
     (was || is) && definitionList([
       [t("before"), was && renderContent(was)],
       [t("after"), is && renderContent(is)]
@@ -9916,7 +9091,7 @@ var formatAge = (ms) => formatRelative(Math.min(ms, now()));
 var isCritical = ({ severity: severity2 }) => severity2 !== "warning";
 var nodeWord = (value) => tryTranslate(`node ${value}`) ?? value;
 var scopeName = (key) => key ? t("opsKeyScope", key) : t("opsWholeCluster");
-var expiryTitle = ({ what, name }) => tryTranslate(`end ${what}`, name) ?? what;
+var expiryTitle = ({ what, name: name2 }) => tryTranslate(`end ${what}`, name2) ?? what;
 function findingTitle({ kind, subject: subject4, date_ms }) {
   const title3 = tryTranslate(`finding ${kind}`) ?? t("finding other");
   const details2 = [subject4, date_ms && formatTime(date_ms)].filter(Boolean);
@@ -9928,18 +9103,18 @@ function outages({ freezes: freezes2, nodes: nodes2 }) {
   const rest = scopes.length - FROZEN_NAMED_MAX;
   return [
     ...scopes.length > 0 ? [rest > 0 ? t("opsFrozenAndMore", named2, rest) : t("opsFrozen", named2)] : [],
-    ...nodes2.filter(({ state: state2 }) => state2 !== "well").map(({ name, state: state2 }) => t("opsNodeIs", name, nodeWord(state2)))
+    ...nodes2.filter(({ state: state2 }) => state2 !== "well").map(({ name: name2, state: state2 }) => t("opsNodeIs", name2, nodeWord(state2)))
   ];
 }
-var problems = (health) => [
+var problems2 = (health) => [
   ...outages(health),
   ...health.findings.filter(isCritical).map(findingTitle)
 ];
-var verdict = (health) => problems(health).length > 0 ? "bad" : health.findings.length > 0 ? "warn" : "good";
+var verdict = (health) => problems2(health).length > 0 ? "bad" : health.findings.length > 0 ? "warn" : "good";
 
 // src/operations/freeze.ts
 var SEARCH_DELAY_MS = 150;
-function warnings2({ names, has_hidden, complete }) {
+function warnings({ names, has_hidden, complete }) {
   const usable = has_hidden ? [...names, t("opsHiddenKeys")] : names;
   return [
     ...usable.length > 0 ? [t("opsNotStopped", formatList(usable))] : [],
@@ -9954,8 +9129,8 @@ function confirmation(session, key, authority) {
   const submit2 = async () => {
     const payloads = [freeze(session, fields2.client, key, fields2.note)];
     const { not_told, unstopped } = await send("stop", payloads, await sign(session, INTENT, payloads));
-    const problems2 = warnings2(unstopped);
-    if (problems2.length > 0) status.show("bad", withUnnotified(problems2.join(t("sentenceGap")), not_told));
+    const problems3 = warnings(unstopped);
+    if (problems3.length > 0) status.show("bad", withUnnotified(problems3.join(t("sentenceGap")), not_told));
     else redraw(withUnnotified(t("youFroze"), not_told));
   };
   return [
@@ -9974,12 +9149,12 @@ function openFreezeDialog(session) {
     fill(body, heading2, confirmation(session, key, authority));
     heading2.focus();
   };
-  const choice2 = ({ name, tenant }) => {
-    const button2 = status.button(name, "", () => choose(name));
+  const choice2 = ({ name: name2, tenant }) => {
+    const button2 = status.button(name2, "", () => choose(name2));
     button2.append(h("span", "soft hint", tenant));
     return button2;
   };
-  const isExact = (name) => Number(name.toLowerCase() === search.value.trim().toLowerCase());
+  const isExact = (name2) => Number(name2.toLowerCase() === search.value.trim().toLowerCase());
   const exactMatchFirst = (a, b) => isExact(b.name) - isExact(a.name) || a.name.localeCompare(b.name);
   const render2 = ({ keys: keys3, count: count3 }) => [
     [...keys3].sort(exactMatchFirst).map(choice2),
@@ -10063,8 +9238,8 @@ function backups(status) {
       notice("warn", h("strong", "", t("opsNoRecoveryKey")), t("sentenceGap"), t("opsNoRecoveryKeyAdvice"))
     );
   const lackingCount = missing + not_exportable;
-  const item2 = ({ kind, name, state: state2 }) => [
-    h("a", { href: kind === "domain" || kind === "cards" ? "#cards" : `#keys/${name}` }, name),
+  const item2 = ({ kind, name: name2, state: state2 }) => [
+    h("a", { href: kind === "domain" || kind === "cards" ? "#cards" : `#keys/${name2}` }, name2),
     ` · ${word2("backup", state2)}`
   ];
   const summary = t("opsBackedUpOf", count2(total - lackingCount), count2(total));
@@ -10364,16 +9539,16 @@ var renderFinding = (finding) => [
   finding.text && collapsible(t("opsNodeMessage"), h("div", { lang: "en" }, finding.text))
 ];
 function verdictNotices(health) {
-  const problems2 = [...outages(health), ...health.findings.filter(isCritical).map(renderFinding)];
-  const warnings3 = health.findings.filter((finding) => !isCritical(finding)).map(renderFinding);
+  const problems3 = [...outages(health), ...health.findings.filter(isCritical).map(renderFinding)];
+  const warnings2 = health.findings.filter((finding) => !isCritical(finding)).map(renderFinding);
   const isHealthy = verdict(health) !== "bad";
   return [
     notice(
       isHealthy ? "good" : "bad",
       h("div", "verdict", t(isHealthy ? "healthy" : "attention")),
-      bulletList(problems2)
+      bulletList(problems3)
     ),
-    warnings3.length > 0 && notice("warn", bulletList(warnings3))
+    warnings2.length > 0 && notice("warn", bulletList(warnings2))
   ];
 }
 function freezeCard(session, { health, frozen }) {
@@ -10526,7 +9701,7 @@ function request2(pending) {
   const warning = tone && [" ", badge(tone, t("overviewWarning"))];
   return item(linkTo(pending), t("overviewReview"), summarize(pending), detail, warning);
 }
-function approvals2({ me }, { requests, mine, drafts }) {
+function approvals2({ me }, { requests, mine, drafts: drafts2 }) {
   const shown = requests.slice(0, Math.min(mine, REQUESTS_SHOWN));
   const more = h("a", { href: "#waiting" }, t("overviewAllRequests", groupDigits(String(mine))));
   const draft = ({ version, signed_by }) => {
@@ -10536,7 +9711,7 @@ function approvals2({ me }, { requests, mine, drafts }) {
   return [
     ...shown.map(request2),
     ...mine > shown.length ? [h("li", "", more)] : [],
-    ...drafts.filter(({ signed_by }) => !signed_by.includes(me.person)).map(draft)
+    ...drafts2.filter(({ signed_by }) => !signed_by.includes(me.person)).map(draft)
   ];
 }
 function renewal({ me, expiry, renews_at, time: time2 }) {
@@ -10749,7 +9924,7 @@ function dayTable({ asset, days }) {
   ];
   const numbers = [t("overviewCount"), t("overviewConfirmed"), t("overviewSigned"), t("overviewTotal")];
   const rows = days.filter(({ total }) => total.count > 0).map(row3);
-  return table([t("overviewDay"), ...numbers.map((name) => [name, "number"])], rows.reverse());
+  return table([t("overviewDay"), ...numbers.map((name2) => [name2, "number"])], rows.reverse());
 }
 function chart(totals2, period) {
   const { asset, days } = totals2;
@@ -10819,9 +9994,9 @@ function weekStat({ value, days }) {
   return tile;
 }
 function option(change, isChosen, choose, ...content5) {
-  const name = JSON.stringify(change);
-  const button2 = h("button", { type: "button", name, "aria-pressed": String(isChosen) }, content5);
-  button2.onclick = (event) => choose(change, event.detail === 0 ? name : null);
+  const name2 = JSON.stringify(change);
+  const button2 = h("button", { type: "button", name: name2, "aria-pressed": String(isChosen) }, content5);
+  button2.onclick = (event) => choose(change, event.detail === 0 ? name2 : null);
   return button2;
 }
 function assetSummary({ asset, total, chains: chains2 }) {
@@ -10867,7 +10042,7 @@ function outflowCard(session, first) {
     if (outflow.days.length !== choice.days) return;
     shown = outflow;
     draw();
-    [...holder.querySelectorAll("button")].find(({ name }) => name === focus)?.focus();
+    [...holder.querySelectorAll("button")].find(({ name: name2 }) => name2 === focus)?.focus();
   };
   const draw = () => {
     const periods = PERIODS.map((days) => option({ days }, days === shown.days.length, choose, t("days", days)));
@@ -10905,13 +10080,13 @@ function healthCard({ node }, { value, error }) {
   const heading2 = [t("overviewHealth"), operationsLink()];
   if (!value) return card(heading2, failure(error));
   const line = (tone, label) => (text) => h("li", "split", userText(text), " ", badge(tone, label));
-  const warnings3 = value.findings.filter(({ severity: severity2 }) => severity2 !== "critical").map(findingTitle);
+  const warnings2 = value.findings.filter(({ severity: severity2 }) => severity2 !== "critical").map(findingTitle);
   const lines = [
-    ...[...new Set(problems(value))].map(line("bad", t("overviewProblem"))),
-    ...[...new Set(warnings3)].map(line("warn", t("overviewWarning")))
+    ...[...new Set(problems2(value))].map(line("bad", t("overviewProblem"))),
+    ...[...new Set(warnings2)].map(line("warn", t("overviewWarning")))
   ];
   const more = lines.length > LINES_SHOWN && h("li", "soft", t("overviewMore", lines.length - LINES_SHOWN));
-  const nodes2 = value.nodes.map(({ name, state: state2 }) => h("li", "", badge(state2 === "well" ? "good" : "bad", name)));
+  const nodes2 = value.nodes.map(({ name: name2, state: state2 }) => h("li", "", badge(state2 === "well" ? "good" : "bad", name2)));
   return card(
     heading2,
     lines.length > 0 && h("ul", "items", lines.slice(0, LINES_SHOWN), more),
@@ -10971,10 +10146,10 @@ async function overview2(session, idle) {
 }
 
 // src/policy/split.ts
-var delayedChanges = (delayed) => delayed.length > 0 && notice("warn", t("delayedChanges"), bulletList(delayed.map((text) => nodeWords("deferred", text))));
+var delayedChanges = (delayed) => delayed.length > 0 && notice("warn", t("delayedChanges"), bulletList(delayed.map(changeWords)));
 var betweenBundles = (interruptions) => [
   h("h3", "", t("betweenBundles")),
-  interruptions.length > 0 ? notice("warn", t("interruptions"), bulletList(interruptions.map((text) => nodeWords("interruption", text)))) : h("p", "", t("noInterruption"))
+  interruptions.length > 0 ? notice("warn", t("interruptions"), bulletList(interruptions.map(changeWords))) : h("p", "", t("noInterruption"))
 ];
 function remainingChanges(all, first) {
   const identity2 = ({ looser, file, item: item2, words, payee: payee3, is }) => JSON.stringify([looser, file, item2, words, payee3, is && ("limit" in is ? is.limit : is.rule.source)]);
@@ -10984,7 +10159,6 @@ function remainingChanges(all, first) {
 
 // src/policy/draft.ts
 var fetchActiveFiles = async () => (await call("policy_files")).files;
-var outcome = (text) => text && nodeWords("outcome", text);
 var failedCases = ({ changed_cases }) => changed_cases.filter(({ expected }) => expected !== null).length;
 var failsReview = ({ checked, first }) => Boolean(checked?.review_failed || first?.checked.nobody_can_unfreeze);
 function difference(before, after) {
@@ -11066,7 +10240,7 @@ var Draft = class {
     const recheck = !checked && this.statusArea.button(t("check"), "", () => this.recheck());
     const summary = checked && this.renderSummary({ ...response, checked }, discard);
     fill(this.element, summary ? card(t("draftReview"), summary) : h("div", "row", recheck, discard));
-    if (problem) this.statusArea.show("bad", h("div", "", t("draftInvalid")), nodeWords("warning", problem));
+    if (problem) this.statusArea.show("bad", h("div", "", t("draftInvalid")), renderText(problem));
     else if (checked && (checked.changes.some(({ payee: payee3 }) => payee3) || failsReview(response))) {
       fill(this.statusArea.element);
       this.element.querySelector(".policy-actions")?.before(hint(t("draftValid")));
@@ -11075,7 +10249,7 @@ var Draft = class {
   }
   renderEditor(path) {
     const [file, text] = [
-      dropdown(Object.keys(this.files).map((name) => [name, name])),
+      dropdown(Object.keys(this.files).map((name2) => [name2, name2])),
       h("textarea", { rows: "16", spellcheck: "false" })
     ];
     file.value = path;
@@ -11102,7 +10276,7 @@ var Draft = class {
   renderBundle(title3, { files, checked }, changes3) {
     const untimed = checked.not_before > Date.now() ? t("startsOn", formatTime(checked.not_before)) : t("immediate");
     const cases = checked.changed_cases.map(
-      ({ name, was, is, expected }) => [userText(name), [was, is, expected].map(outcome)].flat()
+      ({ name: name2, was, is, expected }) => [userText(name2), [was, is, expected].map(caseOutcome)].flat()
     );
     const caseCount = checked.cases > 0 ? t("casesChanged", cases.length, checked.cases) : t("noCases");
     return [
@@ -11113,14 +10287,14 @@ var Draft = class {
         checked.wait === null ? untimed : t("timeLocked", duration(checked.wait))
       ),
       checked.too_old && notice("bad", formatApiError(checked.too_old)),
-      checked.doubts.length > 0 && notice("warn", bulletList(checked.doubts.map((text) => nodeWords("warning", text)))),
+      checked.doubts.length > 0 && notice("warn", bulletList(checked.doubts.map((text) => renderText(text)))),
       collapsible(t("difference"), pre(difference(this.activeFiles, files))),
       definitionList([
         [t("newExpiry"), formatTime(checked.not_after)],
         [t("cases"), checked.cases_error ? t("casesUnreadable") : caseCount],
         [t("signedBy"), formatList(checked.signed_by)]
       ]),
-      checked.cases_error && notice("warn", nodeWords("warning", checked.cases_error)),
+      checked.cases_error && notice("warn", renderText(checked.cases_error)),
       failedCases(checked) > 0 && notice("warn", t("casesFail", failedCases(checked))),
       cases.length > 0 && table([t("name"), t("before"), t("after"), t("expected")], cases)
     ];
@@ -11173,8 +10347,8 @@ var Draft = class {
     const rows = shown.map((item2) => [
       formatTime(item2.time),
       loggedSummary(item2.summary),
-      outcome(item2.was),
-      outcome(item2.is)
+      replayedOutcome(item2.was),
+      replayedOutcome(item2.is)
     ]);
     fill(
       container,
@@ -11211,7 +10385,7 @@ var Draft = class {
 // src/policy/forms.ts
 function changeTab(summary, draft) {
   const { statusArea } = draft;
-  const [onList, address2, name] = [
+  const [onList, address2, name2] = [
     dropdown(summary.lists.map((item2) => [item2.name, item2.name])),
     h("input", { required: "" }),
     h("input", "")
@@ -11239,12 +10413,12 @@ function changeTab(summary, draft) {
   const tools = [
     form(
       "addPayee",
-      [field(t("list"), onList), field(t("address"), address2, "policy-long"), field(t("name"), name)],
+      [field(t("list"), onList), field(t("address"), address2, "policy-long"), field(t("name"), name2)],
       () => ({
         edit: "add_payee",
         list: onList.value,
         address: address2.value,
-        name: name.value
+        name: name2.value
       })
     ),
     form("changeLimit", [field(t("limit"), limit, "policy-long"), field(t("newMax"), max)], () => ({
@@ -11274,19 +10448,19 @@ function removeButton(draft, item2, edit, label = t("remove")) {
   button2?.setAttribute("aria-label", `${label} ${item2}`);
   return button2;
 }
-async function addressEdits(name, from, to) {
+async function addressEdits(name2, from, to) {
   const lists = await searchLists(from);
   const holding = lists.filter(({ denies, payees }) => !denies && payees.some((one) => one.address === from));
   return holding.flatMap(({ name: list }) => [
     { edit: "remove_payee", list, address: from },
-    { edit: "add_payee", list, address: to, name }
+    { edit: "add_payee", list, address: to, name: name2 }
   ]);
 }
-function changeAddressButton(draft, name, from, container) {
-  const button2 = h("button", { class: "small", "aria-label": `${t("changeAddress")} ${name}` }, t("changeAddress"));
+function changeAddressButton(draft, name2, from, container) {
+  const button2 = h("button", { class: "small", "aria-label": `${t("changeAddress")} ${name2}` }, t("changeAddress"));
   button2.onclick = () => {
     const input = h("input", { required: "", spellcheck: "false" });
-    const submit2 = () => draft.edit(addressEdits(name, from, input.value));
+    const submit2 = () => draft.edit(addressEdits(name2, from, input.value));
     const form = draft.statusArea.form([field(t("newAddress"), input, "wide")], t("addToDraft"), "primary", submit2);
     fill(container, notice("warn", t("confirmAddress")), form);
     input.focus();
@@ -11294,13 +10468,13 @@ function changeAddressButton(draft, name, from, container) {
   return button2;
 }
 function listCard({ name: list, denies, count: count3, payees, more }, draft) {
-  const rows = payees.map(({ address: entry, name }) => {
+  const rows = payees.map(({ address: entry, name: name2 }) => {
     const form = h("div", "");
     const actions = [
-      draft && name && !denies && changeAddressButton(draft, name, entry, form),
+      draft && name2 && !denies && changeAddressButton(draft, name2, entry, form),
       removeButton(draft, checksummed(entry), { edit: "remove_payee", list, address: entry })
     ];
-    const label = name ? h("strong", "", userText(name)) : h("span", "soft", t("payeeUnnamed"));
+    const label = name2 ? h("strong", "", userText(name2)) : h("span", "soft", t("payeeUnnamed"));
     return h("li", "policy-payee", label, h("div", "", address(entry), form), h("div", "policy-line", actions));
   });
   return card(
@@ -11323,8 +10497,8 @@ function payeesTab(lists, draft) {
 }
 function usersTab({ persons, admins }, draft) {
   if (persons.length === 0) return card(t("users"), empty(t("noUsers")));
-  const rows = persons.map(({ name, groups, clients, passkeys }) => [
-    h("div", "policy-line", h("strong", "", userText(name)), admins.includes(name) && badge("info", t("policyAdmin"))),
+  const rows = persons.map(({ name: name2, groups, clients, passkeys }) => [
+    h("div", "policy-line", h("strong", "", userText(name2)), admins.includes(name2) && badge("info", t("policyAdmin"))),
     formatList(groups),
     formatList(clients),
     passkeys.map(
@@ -11333,10 +10507,10 @@ function usersTab({ persons, admins }, draft) {
         "policy-line",
         userText(label),
         code(words),
-        removeButton(draft, `${name} ${label}`, { edit: "remove_passkey", id })
+        removeButton(draft, `${name2} ${label}`, { edit: "remove_passkey", id })
       )
     ),
-    removeButton(draft, name, { edit: "remove_person", name }, t("removeUser"))
+    removeButton(draft, name2, { edit: "remove_person", name: name2 }, t("removeUser"))
   ]);
   const columns2 = [t("name"), t("groups"), t("operates"), t("passkeys"), t("userActions")];
   return card(t("users"), h("div", "policy-users", table(columns2, rows)));
@@ -11393,9 +10567,9 @@ function ruleRow({ id, forbids, description, source: source2 }, words) {
     )
   );
 }
-function rulesTab(rules3, vocabulary) {
-  if (rules3.length === 0) return card(t("permissions"), empty(t("noRules"), t("noRulesAdvice")));
-  const all = [...rules3.filter((rule) => rule.forbids), ...rules3.filter((rule) => !rule.forbids)].map((rule) => {
+function rulesTab(rules2, vocabulary) {
+  if (rules2.length === 0) return card(t("permissions"), empty(t("noRules"), t("noRulesAdvice")));
+  const all = [...rules2.filter((rule) => rule.forbids), ...rules2.filter((rule) => !rule.forbids)].map((rule) => {
     const words = ruleWords(rule, vocabulary);
     const text = [rule.source, ...[words.head, ...words.conditions].map(plainText)].join("\n").toLowerCase();
     return { rule, words, text };
@@ -11420,11 +10594,11 @@ function rulesTab(rules3, vocabulary) {
 }
 function currentUse({ by }, bucket) {
   if (!bucket) return hint(t("limitUnused"));
-  const name = (field2) => {
+  const name2 = (field2) => {
     const value = bucket.fields[field2] ?? "";
     return field2 !== "to" ? userText(value) : bucket.payee ? userText(bucket.payee) : code(checksummed(value));
   };
-  const names = by.filter((field2) => bucket.fields[field2]).map((field2, index) => [index > 0 && t("comma"), name(field2)]);
+  const names = by.filter((field2) => bucket.fields[field2]).map((field2, index) => [index > 0 && t("comma"), name2(field2)]);
   return [bucketMeter(bucket), names.length > 0 && hint(t("limitFullest"), names)];
 }
 function limitsTab(limits) {
@@ -11453,11 +10627,11 @@ function limitsTab(limits) {
 // src/policy/screen.ts
 function switcher(all) {
   const [bar, panel, built] = [h("div", ""), h("div", ""), /* @__PURE__ */ new Map()];
-  const show = (name) => {
-    const current = all.find((tab) => tab.name === name) ?? all[0];
+  const show = (name2) => {
+    const current = all.find((tab) => tab.name === name2) ?? all[0];
     if (!current) return;
     const href = `#rules/${current.name}`;
-    if (name === current.name) history.replaceState(null, "", href);
+    if (name2 === current.name) history.replaceState(null, "", href);
     if (bar.querySelector("[aria-current]")?.getAttribute("href") === href) return;
     fill(bar, tabs(all.map((tab) => ({ href: `#rules/${tab.name}`, label: tab.label, isCurrent: tab === current }))));
     built.set(current, built.get(current) ?? current.content());
@@ -11465,10 +10639,10 @@ function switcher(all) {
     bar.querySelector("[aria-current]")?.focus();
   };
   bar.onclick = (event) => {
-    const name = event.target.closest("a")?.hash.split("/")[1];
-    if (!name || event.ctrlKey || event.metaKey) return;
+    const name2 = event.target.closest("a")?.hash.split("/")[1];
+    if (!name2 || event.ctrlKey || event.metaKey) return;
     event.preventDefault();
-    show(name);
+    show(name2);
   };
   return { element: h("div", "", bar, panel), show };
 }
@@ -11483,7 +10657,7 @@ function statusCard(session, { version, digest, until, time_lock, words }) {
     h("div", "policy-status", facts4, until !== null && renewalForm(session, digest, until))
   );
 }
-var storedDrafts = ({ drafts }, draft) => drafts.map(
+var storedDrafts = ({ drafts: drafts2 }, draft) => drafts2.map(
   ({ digest, version, first, signed_by }) => notice(
     "info",
     h(
@@ -11498,7 +10672,7 @@ async function proposalsOnly(session) {
   const { proposals: proposals2 } = await call("proposals");
   return proposals2.length > 0 ? renderProposals(session, proposals2) : empty(t("noProposals"), t("noProposalsAdvice"));
 }
-async function rules2(session, tab = "") {
+async function rules(session, tab = "") {
   if (!session.me.rules) return proposalsOnly(session);
   const active = await call("rules");
   const { words } = active;
@@ -11522,8 +10696,8 @@ async function rules2(session, tab = "") {
 // src/shell.ts
 var MENU = ["overview", "waiting", "activity", "reports", "keys", "cards", "rules", "nodes"];
 function menu({ me }, current) {
-  const link2 = (name) => h("a", { href: `#${name}`, ...name === current ? { "aria-current": "page" } : {} }, icon(name), t(name));
-  const isVisible = (name) => name === "rules" || name === "nodes" ? me?.[name] : true;
+  const link2 = (name2) => h("a", { href: `#${name2}`, ...name2 === current ? { "aria-current": "page" } : {} }, icon(name2), t(name2));
+  const isVisible = (name2) => name2 === "rules" || name2 === "nodes" ? me?.[name2] : true;
   return me && h("nav", { "aria-label": t("mainMenu") }, MENU.filter(isVisible).map(link2));
 }
 function account({ me }) {
@@ -11588,7 +10762,7 @@ function content4(screen, nodeInfo, [first = "", second = ""], idle) {
     reports,
     keys: () => keys2(session, first),
     cards: () => cards2(session),
-    rules: () => rules2(session, first),
+    rules: () => rules(session, first),
     nodes: () => nodes(session, first, idle)
   }[screen]();
 }
@@ -11605,8 +10779,8 @@ async function render(idle, notice2) {
   const renderId = ++latestRender;
   clearTimeout(timer);
   const { hash } = location;
-  const [name, ...rest] = hash.slice(1).split("/");
-  const requested = SCREENS.find((item2) => item2 === name) ?? "overview";
+  const [name2, ...rest] = hash.slice(1).split("/");
+  const requested = SCREENS.find((item2) => item2 === name2) ?? "overview";
   let [screen, body, top, expiry] = [requested, null, null, null];
   const showPlaceholder = () => renderId === latestRender && hash !== renderedHash && fill(main, h("div", "screen", h("h1", "", t(requested)), loading()));
   const placeholder = setTimeout(showPlaceholder, PLACEHOLDER_AFTER_MS);

@@ -1,5 +1,6 @@
-// The HTTP API of the node that serves this console (apps/node/src/api/console), and its response types.
+// The HTTP API of the node that serves this console (apps/helper/src/console), and its response types.
 
+import type { CodedText } from "./coded/translate.js";
 import type { Content } from "./policy/model.js";
 
 export interface ErrorBody {
@@ -139,7 +140,7 @@ export interface Change {
   looser: boolean;
   file: string;
   item: string;
-  words: string;
+  words: CodedText;
   /** Set if a known payee gets another address. `from` is empty if the payee keeps the old one too. */
   payee: { name: string; from: string; to: string } | null;
   /** The rule or limit before and after the change. Only users who may read the policy get these. */

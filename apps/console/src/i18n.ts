@@ -107,7 +107,7 @@ export function formatApiError({ reason, sentence, facts }: ErrorBody): string {
   const details = Object.entries(facts).map(([name, value]) =>
     name === "detail" ? value : `${tryTranslate(`fact ${name}`) ?? name}: ${value}`,
   );
-  const message = tryTranslate(reason, sentence) ?? `${sentence} (${reason})`;
+  const message = tryTranslate(facts.exact_reason ?? "") ?? tryTranslate(reason, sentence) ?? `${sentence} (${reason})`;
   return [message, ...details].join(" · ");
 }
 

@@ -24,7 +24,7 @@ const ALGORITHMS = [-7, -8, -257];
 /** The authenticator data flag that marks a passkey as eligible for syncing. */
 const BACKUP_ELIGIBLE = 0x08;
 
-/** The payload type of a new passkey's test signature (`ENROLMENT_TYPE` in apps/node/src/api/console/webauthn.rs). */
+/** The payload type of a new passkey's test signature (`ENROLMENT_TYPE` in apps/helper/src/console/webauthn.rs). */
 const ENROLMENT = "application/vnd.tally.passkey-test.v1";
 
 /** Signs with one of the passkeys in `ids`, or with any if `ids` is empty. The node signs for a `trial` user. */

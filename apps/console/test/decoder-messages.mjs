@@ -1,4 +1,5 @@
-// Tests the translation of the decoders' messages against the Rust sources. approval-texts.mjs imports it.
+// Tests the translation of the decoders' words in approval texts against the Rust sources.
+// approval-texts.mjs imports it.
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
@@ -17,23 +18,14 @@ const { MESSAGE_RULES, messages, translateMessages } = await import(
   `data:text/javascript;base64,${Buffer.from(outputFiles[0].contents).toString("base64")}`
 );
 
-const SOURCES = [
-  ...["libs/chains/src", "libs/domain/src/facts/account", "policy/src/decide"].flatMap(rustFiles),
-  ...["decide", "charges", "attestations", "bundle/abi", "bundle/abi/kind"].map((name) => `policy/src/${name}.rs`),
-  "libs/domain/src/request/jwt.rs",
-];
+const SOURCES = [...rustFiles("libs/chains/src"), "policy/src/bundle/abi.rs", "policy/src/bundle/abi/kind.rs"];
 
 /** Files with a few such messages among many others. Only the translations are checked against them. */
-const OTHER_SOURCES = [
-  "policy/src/bundle/contracts.rs",
-  "policy/src/bundle/wallets.rs",
-  "signer/src/client_text.rs",
-  "apps/node/src/features/bundle/simulate.rs",
-];
+const OTHER_SOURCES = ["policy/src/bundle/contracts.rs"];
 
 /** Files that only clients run, that hold only names and signed formats, or that approval-texts.mjs covers. */
 const WITHOUT_MESSAGES = [
-  /src\/(evm\/json|json\/kind|tron\/json|tron\/file|reserves\/file|bitcoin\/bip137|address|decide\/token)\b/,
+  /src\/(evm\/json|json|tron\/json|tron\/file|reserves|bitcoin\/bip137|address)\b/,
   /src\/(solana\/names|trial|typed_data\/(permits|authorizations|safe)|bitcoin\/account|bitcoin\/remark)\.rs/,
 ];
 
@@ -44,8 +36,7 @@ const WITHOUT_SHAPE = readFileSync(new URL("decoder-exceptions.txt", import.meta
   .map((line) => JSON.parse(line));
 
 /** Patterns that join several strings of the sources. Each of their runs of fixed words must still be there. */
-const JOINED =
-  /^(input|output|payment) |^`\{name\}`|^\{clause\}\. |TRC-10 token \{text\}|^the fee, with|^call of contract|^"/;
+const JOINED = /^\{clause\}\. |TRC-10 token \{text\}|^call of contract/;
 
 const withoutSlots = (text) => text.replace(/\{[^{}]*\}/g, "{}");
 
@@ -54,24 +45,23 @@ const written = [...SOURCES, ...OTHER_SOURCES].flatMap(literals).map(withoutSlot
 
 /** The Chinese wording, with a client's text in «» and remaining English in ‹›. */
 function chinese(text) {
-  const marked = ({ kind, text }) =>
-    kind === "message" ? `‹${text}›` : kind === "text" || kind === "quoted" ? `«${text}»` : text;
+  const marked = ({ kind, text }) => (kind === "message" ? `‹${text}›` : kind === "text" ? `«${text}»` : text);
   return translateMessages([{ kind: "message", text }])
     .map((part) => (typeof part === "string" ? part : marked(part)))
     .join("");
 }
 
-test("every message of the decoders has a translation", () => {
+test("every message of the decoders has a code or a translation", () => {
   const known = new Set(shapes.map(([pattern]) => withoutSlots(pattern)));
   const all = SOURCES.filter((path) => !WITHOUT_MESSAGES.some((files) => files.test(path)))
     .flatMap(literals)
     .map(withoutSlots)
     .filter((text) => text.includes(" ") && /[a-z]{2}/i.test(text));
-  assert(all.length > 200);
+  assert(all.length > 100);
   assert.deepEqual(
     all.filter((text) => !known.has(text) && !WITHOUT_SHAPE.some((start) => text.startsWith(start))),
     [],
-    "add these to src/text/decoders, or to test/decoder-exceptions.txt if the console never shows them",
+    "use `coded!`, or src/text/decoders for an approval text, or test/decoder-exceptions.txt if it is never shown",
   );
 });
 
@@ -109,8 +99,7 @@ test("each message matches its own shape, and its translation shows each value o
 
 test("nested messages are translated, and an unknown one stays in English", () => {
   for (const [text, expected] of [
-    ["PSBT: input 2: it burns 5 satoshis in an OP_RETURN output", "PSBT：输入 2：它在 OP_RETURN 输出中销毁 5 聪"],
-    ["PSBT: input 2: it is new", "PSBT：输入 2：‹it is new›"],
+    ["call 2 of a multicall: it is new", "多重调用中的调用 2：‹it is new›"],
     ["it is new", "‹it is new›"],
     [
       "call 2 of a multicall: contract call with selector 0x12345678",
@@ -133,7 +122,7 @@ test("a client's text in a message is never translated", () => {
     "contract creation",
     "x, with the memo: y",
     "x. Instruction 1 deactivates B",
-    "x needs a policy bundle with `edition = 3`",
+    "x, which the ABI of contract y has not",
   ]) {
     assert.equal(
       chinese(`VoteWitnessContract is not decoded, with the memo: ${memo}`),

@@ -13,7 +13,8 @@ import { launch, User } from "./browser.mjs";
 import { Cluster, LOOKALIKE, until } from "./cluster.mjs";
 
 const MARKUP = '=1+1 <img src=x onerror="alert(1)">';
-const TLS = 'cert = "node.pem"\nkey = "node.key"\n';
+// Any key will do, except that of the console's own node.
+const TLS = 'cert = "../node-2/node.pem"\nkey = "../node-2/node.key"\n';
 const GLOBEX = " --profile globex/profile.toml";
 
 const cluster = new Cluster(...process.argv.slice(2));

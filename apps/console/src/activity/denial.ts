@@ -1,7 +1,8 @@
-// Why the nodes denied a request (apps/node/src/api/console/denial.rs).
+// Why the nodes denied a request (apps/helper/src/console/denial.rs).
 
 import { type ActivityEntry, call } from "../api.js";
-import { renderMessage } from "../approvals/phrase.js";
+import { renderText } from "../coded/render.js";
+import type { CodedText } from "../coded/translate.js";
 import { type Child, code, h } from "../dom.js";
 import { formatAmount } from "../format.js";
 import { formatDuration, formatUnits, groupDigits, t } from "../i18n.js";
@@ -10,9 +11,6 @@ import { renderPhrase } from "../policy/phrase.js";
 import { failedCondition } from "../policy/sentences.js";
 import { notice } from "../ui.js";
 import { reasonWords } from "./words.js";
-
-/** `NO_RULE` of signer/src/denial.rs. */
-const NO_RULE = "no rule permits this action on this key";
 
 interface ExceededLimit {
   id: string;
@@ -28,8 +26,10 @@ interface Denial {
   reason: string;
   rule: string;
   forbids: boolean;
-  /** The faults that the node found in the request's content, in English. */
-  messages: string[];
+  /** The faults that the node found in the request's content. */
+  messages: CodedText[];
+  /** Whether no rule comes close to permitting the request. */
+  no_rule: boolean;
   limits: ExceededLimit[];
   /** The rule as it was at the time. Only for users who may read the policy. */
   policy: { rule: Rule; vocabulary: Vocabulary; condition: string } | null;
@@ -41,8 +41,8 @@ function limitWords({ id, max, decimals, asset, window_ms, is_too_small }: Excee
   return t(is_too_small ? "activityLimitTooSmall" : "activityLimitSpent", id, budget, formatDuration(window_ms));
 }
 
-function ruleWords({ reason, rule, forbids, policy, messages }: Denial): Child {
-  if (!rule) return messages.includes(NO_RULE) && t("activityNoRule");
+function ruleWords({ reason, rule, forbids, policy, no_rule }: Denial): Child {
+  if (!rule) return no_rule && t("activityNoRule");
   if (forbids) return t("activityForbiddenBy", rule);
   if (reason === "VELOCITY_LIMIT") return null;
   if (!policy?.condition) return t("activityClosestRule", rule);
@@ -56,12 +56,11 @@ function ruleWords({ reason, rule, forbids, policy, messages }: Denial): Child {
 }
 
 function details(denial: Denial, entry: ActivityEntry): Child[] {
-  const messages = denial.messages.filter((message) => message !== NO_RULE && !message.startsWith("action: "));
   const limits = denial.limits.map(limitWords);
   return [
     ruleWords(denial),
     ...(limits.length === 0 && entry.limit ? [t("activityOverLimit", entry.limit)] : limits),
-    ...messages.map((message) => [t("activityNodeSays"), " ", renderMessage(message)]),
+    ...denial.messages.map((message) => [t("activityNodeSays"), " ", renderText(message, "signed")]),
   ];
 }
 

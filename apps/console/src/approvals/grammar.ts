@@ -35,8 +35,6 @@ const VALUES = {
   text: ".*",
   // A name in a payment file ends with a parenthesis. Only a line that ends otherwise surely has a name from the policy.
   finalPolicyName: ".*[^)]",
-  // A client's text inside a decoder's message. If it has a backtick itself, its end is unclear and nothing matches.
-  quoted: "[^`]*",
   // A decoder's message at the end of a text. See messages.ts.
   message: ".*",
   // A decoder's message that other words follow. It has no quotation marks, so it cannot end inside a client's text.

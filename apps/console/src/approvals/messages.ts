@@ -1,18 +1,15 @@
-// Translates the messages of the decoders and of the policy's built-in checks, which nodes write in English. No DOM code.
+// Translates the decoders' descriptions inside an approval text. They are parsed like the rest of that text, because
+// the browser must show what it signs. All other messages have codes (../coded). No DOM code.
 
 import { bitcoin } from "../text/decoders/bitcoin.js";
 import { compound } from "../text/decoders/compound.js";
-import { content } from "../text/decoders/content.js";
 import { evm } from "../text/decoders/evm.js";
-import { paymentFiles } from "../text/decoders/payment-files.js";
-import { policy } from "../text/decoders/policy.js";
 import { solana } from "../text/decoders/solana.js";
 import { tron } from "../text/decoders/tron.js";
-import { typedData } from "../text/decoders/typed-data.js";
 import { Grammar, type Phrase, word } from "./grammar.js";
 
 /** Each group has a rule of its own name for whole messages. Tron is first, so that no other shape can match a memo. */
-const GROUPS = { tron, bitcoin, content, evm, typedData, paymentFiles, solana, policy, compound };
+const GROUPS = { tron, bitcoin, evm, solana, compound };
 
 export const MESSAGE_RULES = Object.keys(GROUPS);
 

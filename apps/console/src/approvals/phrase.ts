@@ -34,7 +34,7 @@ const FORMATS: Partial<Record<ValueKind, (text: string) => string>> = {
 };
 
 const MONOSPACED: ValueKind[] = ["address", "payee", "token", "code", "path", "url", "fieldPath", "codes", "signature"];
-const ISOLATED: ValueKind[] = ["text", "quoted", "policyName", "finalPolicyName", "day"];
+const ISOLATED: ValueKind[] = ["text", "policyName", "finalPolicyName", "day"];
 
 const format = ({ kind, text }: Value): string => FORMATS[kind]?.(text) ?? text;
 
@@ -48,7 +48,7 @@ function renderPart(part: Phrase[number]): Child {
 
 const localized = (phrase: Phrase): Phrase => (language === "zh" ? translateMessages(phrase) : phrase);
 
-/** A message of a decoder or of the policy's built-in checks. */
+/** A decoder's description of content, in the words of an approval text. */
 export const renderMessage = (text: string): Child => localized([{ kind: "message", text }]).map(renderPart);
 
 /** Only our own words are capitalised, never a name or a client's text. */

@@ -1,4 +1,4 @@
-// The responses of the calls `cards` and `forwards` (apps/node/src/api/console/cards.rs).
+// The responses of the calls `cards` and `forwards` (apps/helper/src/console/cards.rs).
 
 import type { BackupState } from "../keys/backups.js";
 
@@ -16,7 +16,6 @@ export interface Rotation {
   state: "running" | "paused" | "finished";
   to: number;
   done: number;
-  at: number;
 }
 
 /** The details that only a token domain's home node knows. */

@@ -1,4 +1,4 @@
-// The responses of the calls `keys`, `key` and `derive` (apps/node/src/api/console/keys.rs).
+// The responses of the calls `keys`, `key` and `derive` (apps/helper/src/console/keys.rs).
 
 import type { BackupState, BackupSummary } from "./backups.js";
 

@@ -5,7 +5,7 @@ import { type Child, code, definitionList, h, userText } from "../dom.js";
 import { t } from "../i18n.js";
 import { badge, hint, notice } from "../ui.js";
 import { renderContent } from "./content.js";
-import { nodeWords, withChecksums } from "./node-words.js";
+import { changeWords, withChecksums } from "./node-words.js";
 
 /** A warning for each known payee that gets another address, which is how invoice fraud works. */
 export const addressWarnings = (changes: Change[], remark?: string): Child =>
@@ -42,7 +42,7 @@ function renderChange(change: Change): HTMLElement {
       badge(looser ? "warn" : "good", t(looser ? "permissive" : "restrictive")),
       h("strong", "", subject(change)),
     ),
-    h("div", "", nodeWords("description", words)),
+    h("div", "", changeWords(words)),
     (was || is) &&
       definitionList([
         [t("before"), was && renderContent(was)],

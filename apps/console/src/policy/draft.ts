@@ -2,6 +2,8 @@
 
 import { type Change, call, type ErrorBody, type Session } from "../api.js";
 import { fromBase64 } from "../bytes.js";
+import { renderText } from "../coded/render.js";
+import type { CodedText } from "../coded/translate.js";
 import {
   bulletList,
   type Child,
@@ -25,28 +27,25 @@ import { sign } from "../passkey.js";
 import { BUNDLE, bundle, type Files, type Header } from "../payloads.js";
 import { card, hint, notice } from "../ui.js";
 import { addressWarnings, renderChanges } from "./changes.js";
-import { loggedSummary, nodeWords } from "./node-words.js";
+import { caseOutcome, loggedSummary, replayedOutcome } from "./node-words.js";
 import { betweenBundles, delayedChanges, remainingChanges } from "./split.js";
 import { duration } from "./words.js";
 
 /** The files of the active bundle. They are fetched only when they are needed, because lists can be very long. */
 export const fetchActiveFiles = async (): Promise<Files> => (await call<{ files: Files }>("policy_files")).files;
 
-/** A decision as `tally policy test` prints it. */
-const outcome = (text: string | null): Child => text && nodeWords("outcome", text);
-
 interface CheckedDraft extends Header {
   file: string;
   wait: number | null;
   changes: Change[];
-  doubts: string[];
+  doubts: CodedText[];
   too_old: ErrorBody | null;
   signed_by: string[];
   review_failed: boolean;
   nobody_can_unfreeze: boolean;
-  cases_error: string | null;
+  cases_error: CodedText | null;
   cases: number;
-  changed_cases: { name: string; was: string; is: string; expected: string | null }[];
+  changed_cases: { name: string; was: CodedText; is: CodedText; expected: CodedText | null }[];
 }
 
 const failedCases = ({ changed_cases }: CheckedDraft): number =>
@@ -59,14 +58,14 @@ interface CheckedBundle {
 
 interface DraftResponse {
   files: Files;
-  problem?: string;
+  problem?: CodedText;
   checked?: CheckedDraft;
   proposed?: string;
   /** Whether some changes could take effect immediately in a separate bundle. */
   separable?: boolean;
-  delayed?: string[];
+  delayed?: CodedText[];
   /** The first bundle of a split draft. The rest of the response then describes the second. */
-  first?: CheckedBundle & { interruptions: string[] };
+  first?: CheckedBundle & { interruptions: CodedText[] };
 }
 
 /** Test cases describe a whole policy, so they need not pass under the first bundle of a split draft. */
@@ -173,7 +172,7 @@ export class Draft {
     const recheck = !checked && this.statusArea.button(t("check"), "", () => this.recheck());
     const summary = checked && this.renderSummary({ ...response, checked }, discard);
     fill(this.element, summary ? card(t("draftReview"), summary) : h("div", "row", recheck, discard));
-    if (problem) this.statusArea.show("bad", h("div", "", t("draftInvalid")), nodeWords("warning", problem));
+    if (problem) this.statusArea.show("bad", h("div", "", t("draftInvalid")), renderText(problem));
     else if (checked && (checked.changes.some(({ payee }) => payee) || failsReview(response))) {
       // A green message above a warning about fraud or a failed review would reassure the reader.
       fill(this.statusArea.element);
@@ -210,7 +209,7 @@ export class Draft {
   private renderBundle(title: string, { files, checked }: CheckedBundle, changes: Child): Child {
     const untimed = checked.not_before > Date.now() ? t("startsOn", formatTime(checked.not_before)) : t("immediate");
     const cases = checked.changed_cases.map(({ name, was, is, expected }) =>
-      [userText(name), [was, is, expected].map(outcome)].flat(),
+      [userText(name), [was, is, expected].map(caseOutcome)].flat(),
     );
     const caseCount = checked.cases > 0 ? t("casesChanged", cases.length, checked.cases) : t("noCases");
     return [
@@ -221,14 +220,14 @@ export class Draft {
         checked.wait === null ? untimed : t("timeLocked", duration(checked.wait)),
       ),
       checked.too_old && notice("bad", formatApiError(checked.too_old)),
-      checked.doubts.length > 0 && notice("warn", bulletList(checked.doubts.map((text) => nodeWords("warning", text)))),
+      checked.doubts.length > 0 && notice("warn", bulletList(checked.doubts.map((text) => renderText(text)))),
       collapsible(t("difference"), pre(difference(this.activeFiles, files))),
       definitionList([
         [t("newExpiry"), formatTime(checked.not_after)],
         [t("cases"), checked.cases_error ? t("casesUnreadable") : caseCount],
         [t("signedBy"), formatList(checked.signed_by)],
       ]),
-      checked.cases_error && notice("warn", nodeWords("warning", checked.cases_error)),
+      checked.cases_error && notice("warn", renderText(checked.cases_error)),
       failedCases(checked) > 0 && notice("warn", t("casesFail", failedCases(checked))),
       cases.length > 0 && table([t("name"), t("before"), t("after"), t("expected")], cases),
     ];
@@ -283,8 +282,8 @@ export class Draft {
     const rows = shown.map((item) => [
       formatTime(item.time),
       loggedSummary(item.summary),
-      outcome(item.was),
-      outcome(item.is),
+      replayedOutcome(item.was),
+      replayedOutcome(item.is),
     ]);
     fill(
       container,

@@ -1,4 +1,4 @@
-// Rules, limits and changes as the node describes them (apps/node/src/api/console/rules.rs).
+// Rules, limits and changes as the node describes them (apps/helper/src/console/rules.rs).
 
 import type { Quorum } from "../api.js";
 

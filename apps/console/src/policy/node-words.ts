@@ -1,14 +1,14 @@
-// Shows the node's English about a policy or a draft in the user's language.
+// Shows the node's messages about a policy or a draft in the user's language.
 
 import { type Line, type Payment, parseApprovalText, readAmount } from "../approvals/parse.js";
 import { payeeName } from "../approvals/payment.js";
 import { renderLine } from "../approvals/phrase.js";
-import { type Child, code, h, userText } from "../dom.js";
+import { english, RENDERERS, renderText } from "../coded/render.js";
+import type { CodedText } from "../coded/translate.js";
+import { type Child, code, h } from "../dom.js";
 import { checksummed } from "../format.js";
-import { language, t, tryTranslate } from "../i18n.js";
-import { withCode } from "../keys/words.js";
+import { language, t } from "../i18n.js";
 import { hint } from "../ui.js";
-import { type TextKind, translate, type Value } from "./translate.js";
 
 /** The audit log cuts a summary off here (`SUMMARY_MAX_CHARS` in apps/node/src/pipeline/request/decisions.rs). */
 const SUMMARY_MAX_CHARS = 512;
@@ -18,28 +18,24 @@ const SIGN_REQUEST = "client - asks to sign with key -";
 
 export const withChecksums = (text: string): string => text.replace(/\b0x[0-9a-f]{40}\b/g, checksummed);
 
-const english = (text: string): HTMLElement => h("bdi", { lang: "en" }, text);
+const checksummedText = (text: CodedText): CodedText => ({
+  code: text.code,
+  english: withChecksums(text.english),
+  values: text.values.map(([name, value]) => [name, checksummedText(value)]),
+});
 
-function renderValue({ kind, text }: Value): Child {
-  // A user's text is set apart by its element, because it can imitate any punctuation.
-  if (kind === "payee" || kind === "quoted") return h("bdi", "policy-name", text);
-  if (kind === "code" || kind === "url" || kind === "literal") return code(text);
-  if (kind === "english") return english(text);
-  const sentence = kind === "reason" && tryTranslate(text, "");
-  return sentence ? [sentence.replace(/。$/, ""), "（", code(text), "）"] : userText(text);
-}
+/** Not for a warning, which quotes a file and may be about the very spelling of an address. */
+export const changeWords = (text: CodedText): HTMLElement => renderText(checksummedText(text));
 
-/** A text that the node wrote in English. It stays in English if it has no translation. */
-export function nodeWords(kind: TextKind, original: string): HTMLElement {
-  // A warning quotes a file, and may be about the very spelling of an address.
-  const text = kind === "warning" ? original : withChecksums(original);
-  const parts = language === "zh" ? translate(kind, text) : null;
-  if (!parts) return kind === "outcome" ? h("code", { lang: "en" }, text) : english(text);
-  return h(
-    "span",
-    "",
-    parts.map((part) => (typeof part === "string" ? withCode(part) : renderValue(part))),
-  );
+/** A decision as `tally policy test` prints it. */
+export const caseOutcome = (text: CodedText | null): Child =>
+  text && (language === "zh" ? renderText(text) : h("code", { lang: "en" }, text.english));
+
+/** A verdict, followed by an error code unless the request is permitted. */
+export function replayedOutcome(codes: string): Child {
+  if (language !== "zh") return h("code", { lang: "en" }, codes);
+  const [verdict = "", reason] = codes.split(" ");
+  return [RENDERERS.term(verdict), reason && ["：", RENDERERS.reason(reason)]];
 }
 
 const renderPayment = (payment: Payment): Child => [

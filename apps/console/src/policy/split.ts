@@ -1,20 +1,20 @@
 // The notes on a draft that has both restrictive and permissive changes.
 
 import type { Change } from "../api.js";
+import type { CodedText } from "../coded/translate.js";
 import { bulletList, type Child, h } from "../dom.js";
 import { t } from "../i18n.js";
 import { notice } from "../ui.js";
-import { nodeWords } from "./node-words.js";
+import { changeWords } from "./node-words.js";
 
 /** The changes that take something away, but cannot be moved to the first bundle. */
-export const delayedChanges = (delayed: string[]): Child =>
-  delayed.length > 0 &&
-  notice("warn", t("delayedChanges"), bulletList(delayed.map((text) => nodeWords("deferred", text))));
+export const delayedChanges = (delayed: CodedText[]): Child =>
+  delayed.length > 0 && notice("warn", t("delayedChanges"), bulletList(delayed.map(changeWords)));
 
-export const betweenBundles = (interruptions: string[]): Child => [
+export const betweenBundles = (interruptions: CodedText[]): Child => [
   h("h3", "", t("betweenBundles")),
   interruptions.length > 0
-    ? notice("warn", t("interruptions"), bulletList(interruptions.map((text) => nodeWords("interruption", text))))
+    ? notice("warn", t("interruptions"), bulletList(interruptions.map(changeWords)))
     : h("p", "", t("noInterruption")),
 ];
 

@@ -178,6 +178,10 @@ export const errors = {
   PARTICIPANTS: ["Too few nodes are reachable for this operation.", "可连接的节点不足，无法执行此操作。"],
   NOT_A_SIGNER: ["This node is a witness, and holds no key shares.", "本节点是见证节点，不持有密钥分片。"],
   OVERLOADED: ["The node is busy. Try again in a moment.", "节点繁忙，请稍后重试。"],
+  HELPER_UNAVAILABLE: [
+    "A helper process of the node does not respond, and the node is restarting it. Try again, or use another node.",
+    "节点的辅助进程没有响应，节点正在重启它。请重试，或改用其他节点。",
+  ],
   CONTENTION: [
     "Another attempt at this request, or another request under the same limit, came first. Try again.",
     "该请求的另一次尝试或同一限额下的其他请求抢先执行。请重试。",

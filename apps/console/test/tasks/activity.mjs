@@ -108,6 +108,7 @@ async function denialsAreExplained(world) {
   assert.match(await reason("dana", ids.overLimit), /Limit hot-eth-day allows 1 ETH in 24 h/);
   assert.match(await reason("victor", ids.refused), /rule payouts-\w+ requires that .*\d\s000 USDC.*Other rules/s);
   assert.match(await reason("victor", ids.refused, { language: "zh" }), /策略不允许此请求.*未满足的条件/s);
+  assert.match(await reason("victor", ids.psbt, { language: "zh" }), /PSBT：输出 \d：[\d ]*\p{sc=Han}/u);
   const [fred, gina] = [await world.open("fred", "activity"), await world.open("gina", "activity")];
   const denial = await fred.call("denial", { tenant: "acme", id: ids.refused });
   assert.deepEqual([denial.reason, denial.policy], ["POLICY_DENIED", null]);

@@ -74,8 +74,8 @@ async function translationFaults() {
   const placeholders = (text) => [...new Set(text.match(/\{\d\}/g))].sort().join();
   for (const file of readdirSync(folder, { recursive: true }).filter((name) => name.endsWith(".ts"))) {
     const source = readFileSync(new URL(file, folder), "utf8");
-    // Patterns for the node's messages have no keys. approval-texts.mjs and change-texts.mjs check them.
-    if (/^export const \w+: Rules =/m.test(source)) continue;
+    // approval-texts.mjs and coded-texts.mjs check the translations of the node's messages.
+    if (/^export const \w+: (Rules|Translations) =/m.test(source)) continue;
     const { code } = transformSync(source, { loader: "ts" });
     // Texts that one file includes from another are counted only in their own file.
     const ownTexts = code.replace(/^import \{ (\w+) \} .*/gm, "const $1 = {};");

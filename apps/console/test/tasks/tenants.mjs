@@ -9,7 +9,7 @@ import { SINK_PATH } from "../world-policy.mjs";
 const DAY_MS = 86_400_000;
 
 /** The node's table of calls. */
-const CALLS_SOURCE = "apps/node/src/api/console.rs";
+const CALLS_SOURCE = "apps/helper/src/console.rs";
 
 /** These show the whole bundle, which every client can fetch too. They need the screen `rules`. */
 const WHOLE_BUNDLE = {

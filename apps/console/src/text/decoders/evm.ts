@@ -53,6 +53,10 @@ export const evm: Rules = {
       "带有调用数据，但不经委托调用时 MultiSend 只能转发原生币",
     ],
     ["call {id} is truncated", "调用 {0} 被截断"],
+    [
+      "the name, version or salt of its domain is not that of a Safe or an EntryPoint",
+      "其签名域的名称、版本或盐值与 Safe 或 EntryPoint 不符",
+    ],
     ["contract creation", "创建合约"],
     ["multicall of {id} calls; 1 to {id} are looked into", "多重调用含 {0} 个调用；只解析 1 至 {1} 个"],
     ["call {id} of a multicall: {message}", "多重调用中的调用 {0}：{1}"],

@@ -1,10 +1,9 @@
-// The messages about Solana transactions (libs/chains/src/solana).
+// The words of an approval text about a Solana transaction (libs/chains/src/solana).
 
 import type { Rules } from "../../approvals/grammar.js";
 
 export const solana: Rules = {
   solana: [
-    ["Solana: {message}", "Solana：{0}"],
     ["advances the nonce account {account}, with the authority {account}", "推进 nonce 账户 {0}，授权方为 {1}"],
     ["delegates {account} to the vote account {account}", "将 {0} 委托给投票账户 {1}"],
     ["deactivates {account}", "停用质押账户 {0}"],
@@ -14,36 +13,6 @@ export const solana: Rules = {
     ["{appointment}, and {account} its staker{lockup?}", "{0}，并将 {1} 设为其质押授权方{2}"],
     ["{appointment}", "{0}"],
     ["sends {sol} from {account} to {account}", "将 {0} 从 {1} 转给 {2}"],
-    [
-      "the content is not a valid protobuf SolanaTransaction: {message}",
-      "内容不是有效的 protobuf SolanaTransaction：{0}",
-    ],
-    [
-      "the content is not a legacy or version 0 transaction or message of at most {id} bytes with its signatures; it may be truncated or have trailing bytes",
-      "内容不是含签名不超过 {0} 字节的传统或版本 0 交易或消息；可能被截断，或末尾有多余字节",
-    ],
-    [
-      "messages of version 1 (SIMD-0385) are not signed; build a legacy one, or one of version 0",
-      "不签署版本 1 的消息（SIMD-0385）；请构建传统或版本 0 的消息",
-    ],
-    ["the message lists the account {code} twice", "消息重复列出了账户 {0}"],
-    [
-      "the signature of {code} does not verify; it may be for an earlier form of the transaction",
-      "{0} 的签名未通过验证；它可能针对修改前的交易",
-    ],
-    [
-      "`{quoted}` is not a valid Solana address: it must be 32 bytes in Base58, which is case-sensitive",
-      "{0} 不是有效的 Solana 地址：必须是 Base58 编码的 32 字节，区分大小写",
-    ],
-    [
-      "the key's address at {code}, {code}, is not among the transaction's signers; name the paths that sign with --signer, and a path that only receives with --to-path",
-      "密钥在路径 {0} 的地址 {1} 不是交易的签名者；请用 --signer 指定签名路径，用 --to-path 指定仅收款的路径",
-    ],
-    [
-      "the transaction neither transfers to nor creates the associated token account of the payee {code}, whom the request names",
-      "交易既未向请求指定的收款方 {0} 的关联代币账户转账，也未创建该账户",
-    ],
-    ["an off-chain message must be UTF-8 text of less than 64 KiB", "链下消息必须是小于 64 KiB 的 UTF-8 文本"],
     ["nodes do not decode instruction {id}, {code}", "节点不解析指令 {0}（{1}）"],
     [
       "instruction {id} calls the program {code}, which may do anything with its signers",
