@@ -11,8 +11,7 @@ use crate::features::kek::maintain::KekMaintenance;
 use crate::features::log::checkpoint;
 use crate::features::sign::{approved, pending_checks, presign};
 use crate::features::{
-    archive, backup, bundle, events, freeze, heartbeat, hsm_backup, key, retirement, shares, state_sync,
-    vault,
+    archive, backup, bundle, events, freeze, heartbeat, hsm_backup, key, retirement, shares, state_sync, vault,
 };
 use crate::lifecycle::{self, TaskCrashed, stop_requested, supervised};
 use crate::net::call_metrics::CallMetricsLayer;
