@@ -172,7 +172,7 @@ fn check_config_reports_s3_settings_and_credentials_that_others_can_read() {
     let credentials = cluster.nodes[0].dir.join("s3-credentials");
     fs::write(&credentials, "aws_access_key_id = ID\naws_secret_access_key = SECRET\n").unwrap();
     fs::set_permissions(&credentials, fs::Permissions::from_mode(0o644)).unwrap();
-    for (endpoint, expected) in [("no URL", "[archive.s3]: `endpoint`"), ("https://store.invalid", "chmod 600")] {
+    for (endpoint, expected) in [("no URL", "[archive.s3]: `endpoint`"), ("https://store.invalid", "chmod 0400")] {
         use_bucket(&cluster, endpoint, &credentials);
         let text = cluster.run_text(1, "tallyd --config node-1/node.toml --check-config");
         assert!(text.contains(expected) && !text.contains("SECRET"), "{text}");
