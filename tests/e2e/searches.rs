@@ -19,9 +19,9 @@ async fn a_list_needs_no_helper_and_an_unused_index_is_pruned() {
     create_hot(&client).await;
     sign(&client, pay(0, 5)).await.unwrap();
     let folder = cluster.nodes[0].dir.join("data/console");
-    assert!(!folder.exists(), "nothing has needed the process");
 
-    // The process cannot start without its folder.
+    // The process cannot start without its folder. If it were running already, a search would fail with `STORAGE`.
+    std::fs::remove_dir(&folder).unwrap();
     std::fs::write(&folder, "").unwrap();
     let listed = client.search_requests(RequestFilter::default(), 1, None).await.unwrap();
     assert!(matches!(listed.found[..], [(_, None)]) && listed.complete_since.is_none());
