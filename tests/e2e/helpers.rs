@@ -40,7 +40,7 @@ async fn wait_for_replacement(cluster: &Cluster, old: Pid) {
     assert!(telemetry::node_metrics(cluster, 0).contains("tally_"), "the port stays the same");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_signs_while_its_helper_is_missing_or_killed_and_no_helper_outlives_it() {
     let mut cluster = Cluster::prepare(3);
     let folder = install(&mut cluster);
