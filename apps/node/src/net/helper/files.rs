@@ -1,13 +1,14 @@
 //! Reads configured files for a helper, which cannot open them itself.
 
 use crate::config::{self, Config};
-use crate::net::tls::check_private;
+use crate::net::tls::is_private;
 use anyhow::{Context as _, ensure};
 use parking_lot::Mutex;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject as _;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tally_channel::FileContent;
@@ -53,7 +54,12 @@ impl Files {
             self.allowed.lock().values().flatten().filter(|one| one.path == path).map(|one| one.is_secret).max();
         let is_secret = named.context("the configuration does not name this file for this process")?;
         if is_secret {
-            check_private(path)?;
+            let file = path.metadata()?;
+            let name = path.display();
+            ensure!(
+                is_private(file.mode(), file.uid()),
+                "{name} holds a secret but others can read it; run: chmod 0400 {name}"
+            );
         }
         self.read_unless_withheld(path)?.with_context(|| {
             format!(
