@@ -54,8 +54,8 @@ impl Files {
             self.allowed.lock().values().flatten().filter(|one| one.path == path).map(|one| one.is_secret).max();
         let is_secret = named.context("the configuration does not name this file for this process")?;
         if is_secret {
-            let file = path.metadata()?;
             let name = path.display();
+            let file = path.metadata().with_context(|| format!("check the path {name}"))?;
             ensure!(
                 is_private(file.mode(), file.uid()),
                 "{name} holds a secret but others can read it; run: chmod 0400 {name}"
