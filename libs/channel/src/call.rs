@@ -9,6 +9,8 @@ use zeroize::Zeroizing;
 pub trait Call: Payload {
     /// Identifies the call on the wire.
     const NAME: &'static str;
+    /// A larger call is refused before it is decoded, which can take many times its size in memory.
+    const MAX_BYTES: usize = crate::MESSAGE_MAX_BYTES;
     /// What a successful call returns.
     type Reply: Payload;
 
@@ -18,11 +20,12 @@ pub trait Call: Payload {
     }
 }
 
-/// Declares calls as `Parameters -> Reply;`.
+/// Declares calls as `Parameters -> Reply;` or `Parameters -> Reply, MAX_BYTES;`.
 macro_rules! calls {
-    ($($call:ident -> $reply:ty;)+) => {
+    ($($call:ident -> $reply:ty $(, $max_bytes:expr)?;)+) => {
         $(impl $crate::Call for $call {
             const NAME: &'static str = concat!(module_path!(), "::", stringify!($call));
+            $(const MAX_BYTES: usize = $max_bytes;)?
             type Reply = $reply;
         })+
     };

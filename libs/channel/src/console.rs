@@ -9,6 +9,9 @@ use tally_domain::dsse::Envelope;
 use tally_domain::{ApproverName, ClientId, KeyName, LimitId, NodeName, Tenant, Text};
 use tally_proto::v1;
 
+/// A little more than the largest envelope that a node passes on to its peers.
+const SUBMIT_MAX_BYTES: usize = 260 * 1024;
+
 // The node serves these. Only the last two act, and only on the signatures that they carry.
 crate::call::calls! {
     GetActiveBundle -> ActiveBundle;
@@ -23,7 +26,7 @@ crate::call::calls! {
     GetSigned -> Signed;
     GetProof -> String;
     Replay -> Replayed;
-    Submit -> Submitted;
+    Submit -> Submitted, SUBMIT_MAX_BYTES;
     Propose -> Proto<v1::ProposeResponse>;
 }
 

@@ -34,6 +34,9 @@ impl Handlers {
     {
         let state = state.clone();
         let start = move |body: &[u8]| {
+            if body.len() > C::MAX_BYTES {
+                return Some(std::future::ready(Err::<Body, Refusal>(Reason::Oversized.into())).boxed());
+            }
             let work = handle(state.clone(), C::decode(body)?);
             Some(work.map(|reply| frame::encode(reply?)).boxed())
         };

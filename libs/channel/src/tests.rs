@@ -1,10 +1,12 @@
+use crate::console::{Submit, Submitted};
 use crate::frame::{Body, Frame, Head};
 use crate::process::{LogLine, Ping};
-use crate::{Call, Channel, Handlers, MESSAGE_MAX_BYTES, is_unavailable};
+use crate::{Call, Channel, Handlers, MESSAGE_MAX_BYTES, Proto, is_unavailable};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
+use tally_domain::dsse::Envelope;
 use tally_domain::{Reason, Refusal};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::UnixStream;
@@ -109,4 +111,16 @@ async fn a_malformed_body_fails_only_its_own_call() {
         assert!(is_unavailable(&tokio::join!(node.channel.call(Ping), answer).0.unwrap_err()));
     }
     assert!(!node.channel.is_closed());
+}
+
+#[tokio::test]
+async fn an_envelope_of_countless_empty_signatures_reaches_no_handler() {
+    let [node, helper] = pair();
+    node.handlers.on_blocking(&Arc::new(()), |_, _: Submit| Ok(Submitted::default()));
+    for (count, expected) in [(1, None), (Submit::MAX_BYTES / 2, Some(Reason::Oversized))] {
+        let mut envelope = Envelope::default();
+        envelope.signatures.resize_with(count, Default::default);
+        let refusal = helper.channel.call(Submit(Proto(envelope))).await.err();
+        assert_eq!(refusal.map(|refusal| refusal.reason), expected);
+    }
 }
