@@ -24,7 +24,9 @@ const DEVICES: [&str; 2] = ["/dev/urandom", "/dev/sysgenid"];
 const RESOLVER: [&str; 5] = ["/etc/resolv.conf", "/etc/hosts", "/etc/nsswitch.conf", "/etc/host.conf", "/etc/gai.conf"];
 
 /// Where distributions keep CA certificates. The parent folders also hold private keys.
-const CA_CERTIFICATES: [&str; 7] = [
+const CA_CERTIFICATES: [&str; 9] = [
+    "/etc/ssl/cert.pem",
+    "/etc/ssl/ca-bundle.pem",
     "/etc/ssl/certs",
     "/etc/pki/tls/certs",
     "/etc/pki/ca-trust",
@@ -47,7 +49,7 @@ impl Profile {
 
     /// Whether `path` is among the system's files that stay readable.
     pub fn can_read(self, path: &Path) -> bool {
-        let readable = self.settings().into_iter().chain(LIBRARIES.map(PathBuf::from));
+        let readable = with_linked_files(self.settings()).into_iter().chain(LIBRARIES.map(PathBuf::from));
         path.canonicalize().is_ok_and(|path| readable.flat_map(std::fs::canonicalize).any(|one| path.starts_with(one)))
     }
 
@@ -66,6 +68,14 @@ impl Profile {
     }
 }
 
+/// Adds the links to files in these folders, because a folder's rule does not cover their targets.
+fn with_linked_files(mut paths: Vec<PathBuf>) -> Vec<PathBuf> {
+    let entries = paths.iter().flat_map(std::fs::read_dir).flatten().flatten().map(|entry| entry.path());
+    let links: Vec<_> = entries.filter(|path| path.is_symlink() && path.is_file()).collect();
+    paths.extend(links);
+    paths
+}
+
 /// Returns whether the kernel has Landlock. In either case, `exec` no longer grants privileges.
 pub(crate) fn restrict(profile: Profile, program: Option<&Path>, folder: Option<&Path>) -> Result<bool, RulesetError> {
     let read = AccessFs::ReadFile | AccessFs::ReadDir;
@@ -78,8 +88,24 @@ pub(crate) fn restrict(profile: Profile, program: Option<&Path>, folder: Option<
         .add_rules(path_beneath_rules(LIBRARIES, execute))?
         .add_rules(path_beneath_rules(program, execute))?
         .add_rules(path_beneath_rules(DEVICES, read))?
-        .add_rules(path_beneath_rules(profile.settings(), read))?
+        .add_rules(path_beneath_rules(with_linked_files(profile.settings()), read))?
         .add_rules(path_beneath_rules(folder, read | write))?
         .restrict_self()?;
     Ok(status.ruleset != RulesetStatus::NotEnforced)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    #[test]
+    fn a_linked_certificate_is_added_but_no_linked_folder() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = |name| dir.path().join(name);
+        std::fs::create_dir(path("certs")).unwrap();
+        std::fs::write(path("company.pem"), "").unwrap();
+        symlink(path("company.pem"), path("certs/hash.0")).unwrap();
+        symlink(dir.path(), path("certs/parent")).unwrap();
+        assert_eq!(super::with_linked_files(vec![path("certs")]), ["certs", "certs/hash.0"].map(path));
+    }
 }
