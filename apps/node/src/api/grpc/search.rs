@@ -6,6 +6,7 @@
 use super::requests::{PAGE_MAX_BYTES, list_item, page, page_size};
 use crate::api::helper::search::{checkpoint, log_state};
 use crate::clock::now;
+use crate::net::helper::printable;
 use crate::node::Node;
 use crate::pipeline::request::auditors::is_auditor;
 use crate::timings::timings;
@@ -104,7 +105,7 @@ async fn plain_list(
             details.extend(result.found.into_iter().take(requests.len()).map(|one| (one.id.to_vec(), one.details)));
         }
         Err(refusal) => {
-            tracing::warn!(%refusal, "requests are listed without details");
+            tracing::warn!(refusal = printable(&refusal.to_string()), "requests are listed without details");
             response.complete_since_ms = log.complete_since_ms(log.is_new_or_restored.then(now));
         }
     }
