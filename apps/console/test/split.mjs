@@ -75,7 +75,7 @@ async function replaceAddressInTheConsole() {
   assert.doesNotMatch(cluster.read("next/lists/vendors.txt"), new RegExp(`${VENDOR}|${NEW_ADDRESS}`, "i"));
   const [, first, second] = (await cluster.tally("policy history")).bundles;
   assert.deepEqual([first.state, second.state, first.details.signed_by], ["active", "waiting", ["alice", "bob"]]);
-  assert.equal(first.details.changes[0].words.english, `1 removed: ${VENDOR} (Hosting vendor)`);
+  assert.equal(first.details.changes[0].words, `1 removed: ${VENDOR} (Hosting vendor)`);
 }
 
 async function addDenyListWithTheCli() {
