@@ -13,6 +13,8 @@ mod repeats;
 mod result;
 mod send;
 
+pub use result::stored_outcome;
+
 use crate::clock::now;
 use crate::features::hsm_backup::HsmBackupContext;
 use crate::features::log::{LogContext, public};

@@ -6,6 +6,7 @@
 use super::requests::{PAGE_MAX_BYTES, list_item, page, page_size};
 use crate::api::helper::search::{checkpoint, log_state};
 use crate::clock::now;
+use crate::features::forward::stored_outcome;
 use crate::net::helper::printable;
 use crate::node::Node;
 use crate::pipeline::request::auditors::is_auditor;
@@ -42,8 +43,14 @@ fn check_reply(is_valid: bool) -> Result<(), Refusal> {
     if is_valid { Ok(()) } else { Err(unavailable("the reply does not fit the search")) }
 }
 
-fn bounded(Proto(details): Proto<v1::RequestDetails>) -> Option<v1::RequestDetails> {
-    (details.encoded_len() <= DETAILS_MAX_BYTES).then_some(details)
+/// Replaces the helper's word on a forward with the stored outcome. A false refusal would lead to a second charge.
+fn checked_details(node: &Node, client: &RosterClient, found: Found) -> Result<Option<v1::RequestDetails>, Refusal> {
+    let Proto(mut details) = found.details;
+    if let Some(outcome) = stored_outcome(node, &client.tenant, RequestId(found.id))? {
+        details.state = "sent".into();
+        details.reason = outcome;
+    }
+    Ok((details.encoded_len() <= DETAILS_MAX_BYTES).then_some(details))
 }
 
 /// Returns a page of the matching requests of the client's tenant.
@@ -68,12 +75,15 @@ pub async fn requests(
     };
     let is_full = result.found.len() == size;
     let mut bytes = 0;
-    for Found { id, details } in result.found {
-        let row = node.store.request(&client.tenant, &RequestId(id))?;
-        response.next_page_token = format!("{}/{}", client.tenant, RequestId(id));
+    for found in result.found {
+        let id = RequestId(found.id);
+        let row = node.store.request(&client.tenant, &id)?;
+        response.next_page_token = format!("{}/{id}", client.tenant);
         if let Some(request) = row.map(|row| list_item(node, &client.id, row)).transpose()?.flatten() {
             bytes += request.encoded_len();
-            response.requests.push(v1::FoundRequest { request: Some(request), details: bounded(details) });
+            response
+                .requests
+                .push(v1::FoundRequest { request: Some(request), details: checked_details(node, client, found)? });
         }
         if bytes > PAGE_MAX_BYTES {
             return Ok(response);
@@ -102,7 +112,7 @@ async fn plain_list(
         Ok(result) => {
             response.behind_leaves = result.unindexed_entries;
             response.complete_since_ms = result.complete_since_ms.max(log.complete_since_ms(None));
-            details.extend(result.found.into_iter().take(requests.len()).map(|one| (one.id.to_vec(), one.details)));
+            details.extend(result.found.into_iter().take(requests.len()).map(|one| (one.id.to_vec(), one)));
         }
         Err(refusal) => {
             tracing::warn!(refusal = printable(&refusal.to_string()), "requests are listed without details");
@@ -110,7 +120,8 @@ async fn plain_list(
         }
     }
     for request in requests {
-        let details = details.remove(&request.request_id).and_then(bounded);
+        let details =
+            details.remove(&request.request_id).map_or(Ok(None), |found| checked_details(node, client, found))?;
         response.requests.push(v1::FoundRequest { request: Some(request), details });
     }
     Ok(response)

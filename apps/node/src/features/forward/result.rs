@@ -1,10 +1,14 @@
 //! The stored result of a forward.
 
+use crate::pipeline::request::card_action_intent;
+use crate::pipeline::state::Pipeline;
 use crate::randomness::fresh_rng;
 use prost::Message as _;
 use rand::RngExt as _;
-use tally_domain::{ExactReason, Reason, Refusal};
+use tally_domain::{ExactReason, Reason, Refusal, RequestId, Tenant};
+use tally_ports::store::RequestState;
 use tally_proto::v1;
+use tally_tokenization::actions::CardAction;
 
 /// The first byte of each kind of result.
 const SENDING: u8 = 1;
@@ -52,6 +56,20 @@ impl StoredResult {
             Self::Answered(response) => Ok(response),
         }
     }
+}
+
+/// The outcome in the words of a search, if the request is a forward that this node has sent.
+pub fn stored_outcome(ctx: &Pipeline, tenant: &Tenant, id: RequestId) -> Result<Option<String>, Refusal> {
+    let intent = card_action_intent(ctx, tenant, id)?;
+    let Some(Ok(CardAction::Forward(_))) = intent.as_ref().and_then(CardAction::of) else { return Ok(None) };
+    let Some(RequestState::Completed(bytes)) = ctx.store.request(tenant, &id)?.map(|row| row.state) else {
+        return Ok(None);
+    };
+    Ok(Some(match StoredResult::from_bytes(&bytes)? {
+        StoredResult::Sending(_) => "NO_RESPONSE".into(),
+        StoredResult::InDoubt(_) => ExactReason::FORWARD_IN_DOUBT.as_str().into(),
+        StoredResult::Answered(response) => format!("HTTP {}", response.status),
+    }))
 }
 
 fn in_doubt(cause: impl Into<String>) -> Refusal {
