@@ -4,6 +4,7 @@ use crate::config::{self, Config};
 use crate::net::tls::is_private;
 use anyhow::{Context as _, ensure};
 use parking_lot::Mutex;
+use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject as _;
 use std::collections::BTreeMap;
@@ -31,19 +32,21 @@ pub(super) struct Files {
     pub allowed: Mutex<BTreeMap<&'static str, Vec<NamedFile>>>,
     /// The files with the PINs and the node's TLS key.
     forbidden: Vec<PathBuf>,
-    data_dir: PathBuf,
+    /// Further paths that no helper may open itself.
+    hidden: Vec<PathBuf>,
 }
 
 impl Files {
     pub(super) fn new(config: &Config) -> Self {
         let pins = config.hsm.standby.iter().map(config::Standby::pin).chain([config.hsm.pin()]);
         let forbidden = pins.flatten().filter_map(pin_path).chain([config.tls.key.clone()]).collect();
-        Self { allowed: Mutex::default(), forbidden, data_dir: config.data_dir.clone() }
+        let console_key = config.console.iter().filter_map(|console| console.key.clone());
+        Self { allowed: Mutex::default(), forbidden, hidden: console_key.chain([config.data_dir.clone()]).collect() }
     }
 
     /// Fails if the sandbox would not protect the node's secrets, as when `SSL_CERT_DIR` names their folder.
     pub(super) fn check_hidden_from(&self, profile: Profile) -> anyhow::Result<()> {
-        for path in self.forbidden.iter().chain([&self.data_dir]) {
+        for path in self.forbidden.iter().chain(&self.hidden) {
             ensure!(!profile.can_read(path), "move {} away from libraries and CA certificates", path.display());
         }
         Ok(())
@@ -99,10 +102,15 @@ fn pin_path(source: PinSource) -> Option<PathBuf> {
     }
 }
 
-/// Whether `content` is a copy of `secret`, or has the same private key among its PEM sections.
+/// Whether `content` is a copy of `secret`, or has the same private key among its PEM sections, in any encoding.
 fn reveals(content: &[u8], secret: &[u8]) -> bool {
-    let keys = |pem| PrivateKeyDer::pem_slice_iter(pem).flatten().map(Zeroizing::new);
-    content.trim_ascii() == secret.trim_ascii() || keys(content).any(|key| keys(secret).any(|own| own == key))
+    let own = public_keys(secret);
+    content.trim_ascii() == secret.trim_ascii() || public_keys(content).iter().any(|key| own.contains(key))
+}
+
+fn public_keys(pem: &[u8]) -> Vec<Vec<u8>> {
+    let private = PrivateKeyDer::pem_slice_iter(pem).flatten().map(Zeroizing::new);
+    private.filter_map(|key| Some(any_supported_type(&key).ok()?.public_key()?.to_vec())).collect()
 }
 
 #[cfg(test)]
@@ -121,9 +129,11 @@ mod tests {
             fs::write(path(name), text).unwrap();
         }
         std::os::unix::fs::symlink(path("key"), path("link")).unwrap();
-        let files =
-            Files { allowed: Mutex::default(), forbidden: vec![path("pin"), path("key")], data_dir: path("data") };
-        for name in ["pin", "copy", "key", "both", "link", "other"] {
+        let converted =
+            std::process::Command::new("openssl").args(["ec", "-in", "key", "-out", "sec1"]).current_dir(&dir).output();
+        assert!(converted.unwrap().status.success());
+        let files = Files { allowed: Mutex::default(), forbidden: vec![path("pin"), path("key")], hidden: Vec::new() };
+        for name in ["pin", "copy", "key", "both", "link", "sec1", "other"] {
             let error = || files.read(&path(name)).err().map(|error| error.to_string());
             assert!(error().unwrap().contains("does not name"));
             files.allowed.lock().insert("test", vec![NamedFile { path: path(name), is_secret: false }]);
