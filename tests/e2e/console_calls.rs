@@ -184,6 +184,8 @@ async fn console_serves_a_bundle_from_a_directory_but_stays_off_with_the_key_of_
 
     let cause = "`key` is the node's own TLS key";
     wait_until("the node logs the cause", async || cluster.log_of(1).contains(cause)).await;
+    let health = cluster.at(1).node_status().await.unwrap().health.unwrap();
+    assert!(health.findings.iter().any(|finding| finding.message.contains(cause)), "{health:?}");
     wait_until("the port is closed", async || TcpStream::connect(("127.0.0.1", off)).await.is_err()).await;
     let check = cluster.nodes[1].tallyd().arg("--check-config").output().unwrap();
     assert!(!check.status.success() && String::from_utf8_lossy(&check.stderr).contains(cause), "{check:?}");

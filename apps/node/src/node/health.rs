@@ -30,6 +30,8 @@ pub struct Measurements {
     pub other_certificates: Vec<(String, UnixMillis)>,
     /// The fault that the last probe of the HSM found.
     pub hsm: Option<Finding>,
+    /// Whether the console stays off, because its key is the node's own.
+    pub is_console_off: bool,
     pub log_size: u64,
     pub pending_approvals: usize,
     pub state_sync: Option<v1::Learning>,

@@ -15,7 +15,16 @@ pub fn findings(node: &Node) -> Vec<Finding> {
             Some(Finding::warning(FindingKind::HelperDown, role.as_str(), message, remedy))
         }
     });
-    found.chain(node.outbound.missing_confinement().map(|missing| unconfined(node, "outbound", &missing))).collect()
+    let outbound = node.outbound.missing_confinement().map(|missing| unconfined(node, "outbound", &missing));
+    found.chain(outbound).chain(console_off(node)).collect()
+}
+
+fn console_off(node: &Node) -> Option<Finding> {
+    node.health.measurements().is_console_off.then(|| {
+        let message = format!("the console of {} is off, because its `key` is the node's own TLS key", node.name());
+        let remedy = "give the console a key and a certificate of its own, and restart the node";
+        Finding::warning(FindingKind::HelperDown, "console key", message, remedy)
+    })
 }
 
 fn unconfined(node: &Node, process: &str, missing: &str) -> Finding {

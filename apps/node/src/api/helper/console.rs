@@ -31,6 +31,9 @@ static READS: Semaphore = Semaphore::const_new(4);
 /// A replay loads a draft, which can take hundreds of megabytes, and reads a month of the log.
 static REPLAYS: Semaphore = Semaphore::const_new(1);
 
+/// A bundle is decoded before its signatures are known, which can take many times its size.
+static PROPOSALS: Semaphore = Semaphore::const_new(1);
+
 /// One for each call that the console serves at once, so that a freeze never waits for another call.
 static ACTIONS: Semaphore = Semaphore::const_new(16);
 
@@ -61,7 +64,7 @@ pub fn register(node: &Arc<Node>, directory: Option<Files>) {
     serve(node, &READS, requests::signed);
     serve(node, &READS, requests::proof);
     serve(node, &ACTIONS, actions::submit);
-    serve(node, &ACTIONS, actions::propose);
+    serve(node, &PROPOSALS, actions::propose);
 }
 
 /// Serves a call with one of the `slots`, and with the longest deadline that a client can have.
@@ -89,6 +92,7 @@ pub fn start(node: &Arc<Node>) -> anyhow::Result<()> {
     let helper = node.helpers.console.clone();
     let call = if has_node_key(&node.config, section)? {
         tracing::error!("{HAS_NODE_KEY}");
+        node.health.measurements().is_console_off = true;
         ServeConsole(None)
     } else {
         let config::Console { cert, key, rp_id, trial_keys, .. } = section.clone();

@@ -7,6 +7,7 @@ use crate::blocking;
 use crate::clock::now;
 use crate::config::{Config, Sink};
 use crate::lifecycle::supervised;
+use crate::net::helper::launch::helper_path;
 use crate::net::helper::{Helper, NamedFile, printable};
 use crate::telemetry::metrics::names::{SINK_EVENTS, SINK_FAILURES};
 use anyhow::{Context as _, anyhow};
@@ -31,13 +32,27 @@ pub fn check(config: &Config) -> Vec<anyhow::Result<()>> {
     config.sinks.iter().map(|sink| check_one(&helper, sink, &config.name)).collect()
 }
 
-/// The error is a [`Refusal`] if the helper has given no verdict.
+/// The helper has said nothing about a sink's settings.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct NoVerdict(String);
+
+impl NoVerdict {
+    fn new() -> Self {
+        Self(match helper_path() {
+            Ok(_) => "`tally-helper outgoing` does not respond; try again when it runs".into(),
+            Err(error) => format!("{error:#}"),
+        })
+    }
+}
+
 fn check_one(helper: &Helper, sink: &Sink, node: &NodeName) -> anyhow::Result<()> {
     Selection::read(sink, node).with_context(|| section(sink))?;
     helper.allow_files("checked sink", files(sink));
     let verdict = blocking::run(|| helper.call_blocking(CheckSink(sink.clone())));
     helper.allow_files("checked sink", Vec::new());
-    let verdict = verdict.with_context(|| format!("{} cannot be checked", section(sink)))?;
+    let verdict =
+        verdict.map_err(|_| NoVerdict::new()).with_context(|| format!("{} cannot be checked", section(sink)))?;
     verdict.map_err(|fault| anyhow!("{}: {}", section(sink), printable(&fault)))
 }
 
@@ -64,7 +79,7 @@ pub async fn start(ctx: &Arc<EventsContext>) -> anyhow::Result<()> {
     // Earlier releases accept the node's own TLS key. Such a sink fails by itself.
     for sink in ctx.config.sinks.iter().filter(|sink| !sink.key.as_ref().is_some_and(|key| helper.is_withheld(key))) {
         match check_one(helper, sink, ctx.name()) {
-            Err(error) if error.is::<Refusal>() => break,
+            Err(error) if error.is::<NoVerdict>() => break,
             outcome => outcome?,
         }
     }

@@ -59,6 +59,8 @@ impl Drop for Process {
 pub fn helper_path() -> anyhow::Result<PathBuf> {
     let path = std::env::current_exe()?.with_file_name("tally-helper");
     ensure!(path.is_file(), "{} is missing: install `tally-helper` beside `tallyd`", path.display());
+    rustix::fs::access(&path, rustix::fs::Access::EXEC_OK)
+        .with_context(|| format!("cannot execute {}", path.display()))?;
     Ok(path)
 }
 
