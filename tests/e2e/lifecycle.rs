@@ -12,7 +12,7 @@ async fn a_panic_in_a_background_task_or_thread_stops_the_node() {
     let selected = cluster.nodes[0].dir.join("panic");
     // The disk's monitor wakes more often with production timings.
     cluster.production_timings();
-    for name in ["housekeeping", "reload", "metrics", "TLS listener", "tally-disk"] {
+    for name in ["housekeeping", "reload", "health monitor", "TLS listener", "tally-disk"] {
         cluster.launch(0, &[("TALLY_PANIC", selected.to_str().unwrap())]);
         cluster.wait_serving(0).await;
         std::fs::write(&selected, name).unwrap();
