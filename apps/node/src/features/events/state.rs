@@ -49,8 +49,14 @@ pub struct SinkProgress {
 impl Sinks {
     /// Starts with no sinks.
     pub fn new(outbox: Arc<dyn Outbox>) -> Self {
-        let (configured, tasks, down_since, cosign_size, storing) = Default::default();
-        Self { outbox, configured, tasks, down_since, cosign_size, storing }
+        Self {
+            outbox,
+            configured: Mutex::default(),
+            tasks: tokio::sync::Mutex::default(),
+            down_since: Mutex::default(),
+            cosign_size: watch::Sender::default(),
+            storing: tokio::sync::Mutex::default(),
+        }
     }
 
     /// Returns each sink's status, in the order of the configuration.
