@@ -8,6 +8,7 @@ use crate::harness::requests::*;
 use crate::harness::wait::{wait_for, wait_until};
 use crate::harness::{programs, telemetry};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
+use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
 use std::fs;
 use tempfile::TempDir;
 
@@ -80,6 +81,31 @@ async fn node_signs_while_its_helper_hangs_and_replaces_it() {
     sign(&cluster.at(0), message_params("stopped")).await.unwrap();
     wait_for_replacement(&cluster, hung).await;
     assert!(cluster.log_of(0).contains("did not answer in time") && test_kill_process(hung).is_err());
+}
+
+/// Makes a system call fail, as on a kernel without it, in this thread and in the processes that it starts.
+fn remove_system_call(call: libc::c_long) {
+    let fail = SeccompAction::Errno(libc::ENOSYS.cast_unsigned());
+    let architecture = std::env::consts::ARCH.try_into().unwrap();
+    let filter = SeccompFilter::new([(call, Vec::new())].into(), SeccompAction::Allow, fail, architecture).unwrap();
+    seccompiler::apply_filter(&BpfProgram::try_from(filter).unwrap()).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn helper_works_without_landlock_or_seccomp_and_the_node_warns() {
+    let mut cluster = Cluster::prepare(3);
+    for call in [libc::SYS_landlock_create_ruleset, libc::SYS_seccomp] {
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                remove_system_call(call);
+                cluster.launch(0, &[]);
+            });
+        });
+        cluster.wait_serving(0).await;
+        wait_until("the node warns", async || warns_of(&cluster, "unconfined").await).await;
+        assert!(telemetry::node_metrics(&cluster, 0).contains("tally_"));
+        cluster.stop(0);
+    }
 }
 
 #[tokio::test]
