@@ -2,7 +2,7 @@
 
 use super::history::{Change, Command, Episode, Fault, History, Loss, LossKind, Operation, Start};
 use super::site::Site;
-use super::{runner, traffic};
+use super::{checker, losses, operations, runner, traffic};
 use crate::harness::programs;
 use crate::harness::wait::wait_until;
 
@@ -72,6 +72,42 @@ async fn pending_key_is_activated_although_a_restored_holder_has_an_earlier_atte
     run(Start::Newest, Some(Loss { kind: LossKind::Disk, node: 2, copied_before: 1, episode: 3 }), episodes).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restored_share_of_an_abandoned_import_is_reported_missing_and_repaired_on_a_new_store() {
+    let history =
+        History { seed: 0, nodes: 3, start: Start::Newest, has_presignatures: false, loss: None, episodes: vec![] };
+    let mut site = Site::start(&history, &programs::path("tallyd")).await;
+    let command = Command { via: 1, operation: Operation::Import("imported", tally_domain::Scheme::Ed25519) };
+    let import = |site: &Site| operations::run(site.directory(), site.client(), site.ledger.clone(), command.clone());
+    let pause = site.cluster.pause_at(2, "share.after");
+    let abandoned = tokio::spawn(import(&site));
+    pause.wait_reached().await;
+    abandoned.abort();
+    losses::copy_disk(&mut site, 2);
+    (0..2).for_each(|node| site.kill(node));
+    drop(pause);
+    site.end_faults().await;
+    crate::harness::states::wait_all_connected(&site.cluster).await;
+    import(&site).await;
+
+    let loss = Loss { kind: LossKind::Disk, node: 2, copied_before: 0, episode: 0 };
+    losses::begin(&mut site, loss).finish(&mut site).await.unwrap();
+    wait_until("a peer reports the missing share", async || {
+        let groups = site.cluster.at(0).node().await.unwrap().key_signers;
+        let mut holders = groups.iter().flat_map(|group| &group.signers);
+        holders.any(|holder| holder.share == Some(tally_domain::share::ShareState::Missing))
+    })
+    .await;
+
+    let recovery = losses::begin(&mut site, loss);
+    let data = site.cluster.nodes[2].dir.join("data");
+    std::fs::remove_dir_all(&data).unwrap();
+    std::fs::create_dir(&data).unwrap();
+    site.operator_runs(2, "--new-store");
+    recovery.finish(&mut site).await.unwrap();
+    checker::check(&mut site).await.unwrap();
+}
+
 /// A repeated import may have another chain code.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pending_import_shows_no_addresses() {
@@ -80,7 +116,7 @@ async fn pending_import_shows_no_addresses() {
     let mut site = Site::start(&history, &programs::path("tallyd")).await;
     let pause = site.cluster.pause_at(2, "share.after");
     let command = Command { via: 1, operation: Operation::Import("imported", tally_domain::Scheme::Ed25519) };
-    let import = tokio::spawn(super::operations::run(site.directory(), site.client(), site.ledger.clone(), command));
+    let import = tokio::spawn(operations::run(site.directory(), site.client(), site.ledger.clone(), command));
     pause.wait_reached().await;
     import.abort();
     site.kill(2);

@@ -37,6 +37,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tally_domain::key::{KeyCertificate, KeyRecord, KeyState};
+use tally_domain::share::ShareState;
 use tally_domain::{Action, Intent, KeyName, KeySpec, NodeName, PartyIndex, Reason, Refusal};
 use tally_proto::v1;
 use tally_signer::admit::{VerifiedIntent, admit_create};
@@ -337,6 +338,10 @@ async fn activate_from_certificate(
     let _name_lock = replacement::lock_name(ctx, name, NameUse::Activation)?;
     let row = ctx.store.key(name)?.ok_or(Reason::KeyNotFound)?;
     if record.name != *name || row.record != record.to_bytes() {
+        // A restored disk can hold an earlier attempt than the certified one. Peers must not count on that share.
+        if record.name == *name && ctx.keys.get(name).is_some_and(|pending| pending.record.epoch == record.epoch) {
+            ctx.sign.shares.health().record_test(name, Some(ShareState::Missing));
+        }
         return Err(protocol_violation());
     }
     replacement::confirm_with_holders(ctx, &record).await?;
