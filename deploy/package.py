@@ -39,7 +39,7 @@ FILES = {
     "deploy/systemd/module.conf": f"{DOC}/examples/module.conf",
     "deploy/systemd/tpm.conf": f"{DOC}/examples/tpm.conf",
     "deploy/systemd/agent.toml": f"{DOC}/examples/agent.toml",
-    "libs/agent/openapi.json": "usr/share/tigertally/openapi.json",
+    "tools/agent/openapi.json": "usr/share/tigertally/openapi.json",
     "deploy/alerts.yml": f"{DOC}/examples/alerts.yml",
     "deploy/grafana/tally.json": f"{DOC}/examples/grafana.json",
     "deploy/deb/postinst": "DEBIAN/postinst",

@@ -12,7 +12,7 @@ import cluster
 class Contract(agent_api.AgentTest):
     def test_schemathesis_finds_no_difference_from_the_openapi_file(self) -> None:
         self.assertEqual(
-            self.get("/v1/openapi.json"), json.loads((cluster.ROOT / "libs/agent/openapi.json").read_text())
+            self.get("/v1/openapi.json"), json.loads((cluster.ROOT / "tools/agent/openapi.json").read_text())
         )
         # Generated names would all be unknown, so each operation gets a key that can carry it out.
         names = {

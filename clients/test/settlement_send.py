@@ -235,7 +235,7 @@ class Payments(SendTest):
         payments = self.sender.payments()
         self.assertEqual(sorted((p["nonce"], p["state"]) for p in payments.values()), [(n, "paid") for n in range(6)])
         self.assertEqual(late, payments[ids[0]])
-        contract = json.loads((cluster.ROOT / "libs/agent/openapi.json").read_text())["components"]["schemas"]
+        contract = json.loads((cluster.ROOT / "tools/agent/openapi.json").read_text())["components"]["schemas"]
         example = json.loads(cluster.code_blocks("docs/integrate/sending.md", "json")[0])
         self.assertEqual((set(late), set(late)), (set(contract["Payment"]["properties"]), set(example)))
         self.assert_received(6)

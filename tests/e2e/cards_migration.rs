@@ -1,6 +1,6 @@
 //! Moves cards in from an encrypted Stripe export, and out to a recipient's OpenPGP key, with the real `gpg`.
 
-#[path = "../../libs/openpgp/tests/keyring/home.rs"]
+#[path = "../../node/openpgp/tests/keyring/home.rs"]
 mod keyring;
 
 use crate::freezes::freeze;

@@ -14,7 +14,7 @@ use crate::rollback::{copy, wait_accepted, wait_for_peer_checkpoints};
 use tally_client::Client;
 use tally_client::forward::SignedForward;
 use tally_node::timings::Task;
-use tally_replica::testing::{Postgres, url};
+use tally_store_replica::testing::{Postgres, url};
 
 const THREE: ClusterSpec<'_> = ClusterSpec { signers: 3, witnesses: 0, limits: None };
 

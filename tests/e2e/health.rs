@@ -154,7 +154,7 @@ async fn key_creation_refresh_policy_change_and_restart_raise_no_alarm() {
     launch_all(&mut cluster, 0).await;
     assert_quiet(&cluster);
 
-    std::fs::write(cluster.file("medium-2").join(tally_recovery::drill::RECEIPT_FILE), "damaged").unwrap();
+    std::fs::write(cluster.file("medium-2").join(tally_backup_format::drill::RECEIPT_FILE), "damaged").unwrap();
     cluster.wait_for_backups(1, |backups| backups.drill.is_some()).await;
     assert_starts(&cluster, 1, "tally recovery status", "UNHEALTHY: the last recovery drill of node-2 FAILED");
     assert!(cluster.run_text(0, "tally node status").contains("WARNING: the recovery drill of node-2"));

@@ -14,7 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tally_client::NodeInfo;
 use tally_domain::Reason;
 use tally_ports::store::INTERRUPTIONS_MAX;
-use tally_replica::testing::{Postgres, Relay, url};
+use tally_store_replica::testing::{Postgres, Relay, url};
 
 const METRIC: &str = "tally_interrupted_checks{peer=\"node-2\"}";
 const SHUTDOWN_MESSAGE: &str = "the shutdown is waiting for open checks";

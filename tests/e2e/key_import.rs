@@ -43,7 +43,7 @@ pub fn split(request: &ImportRequest, private_key: [u8; 32], secrets: &mut Secre
     let (mut rng, spec) = (rand::rngs::StdRng::from_seed(seed.0), request.target().spec);
     let secret = SecretBytes::new(private_key.to_vec());
     let dealt = tally_mpc::import::deal(spec.scheme, spec.threshold, &secret, &mut rng).unwrap();
-    let file = tally_recovery::import::seal(&request.confirm(&ids).unwrap(), &dealt, seed, &mut rng).unwrap();
+    let file = tally_backup_format::import::seal(&request.confirm(&ids).unwrap(), &dealt, seed, &mut rng).unwrap();
     dealt.shares.iter().chain([&secret]).for_each(|secret| secrets.register_number(secret.expose()));
     file.shares.iter().for_each(|encrypted| secrets.register(encrypted));
     file

@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 use tally_client::{BackupItem, Client, RequestState};
 use tally_domain::token::CardToken;
 use tally_domain::{Edition, PublicKey, Reason, RequestId};
-use tally_replica::testing::{Postgres, url};
+use tally_store_replica::testing::{Postgres, url};
 
 /// The one release whose folder has nothing of what [`since_0_2`] checks.
 const FIRST_RELEASE: &str = "0.1.0";

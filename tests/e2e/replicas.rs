@@ -15,7 +15,7 @@ use tally_client::{Client, RequestParams, RequestState};
 use tally_domain::token::Reuse;
 use tally_domain::{HsmScheme, Purpose, Reason};
 use tally_proto::v1;
-use tally_replica::testing::{Postgres, url};
+use tally_store_replica::testing::{Postgres, url};
 use tally_tokenization::DomainSpec;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 

@@ -12,10 +12,10 @@ use crate::{build, released};
 /// Files that are copied from the release: the path in the repository, and the path in the release's folder.
 const COPIED_FILES: [(&str, &str); 10] = [
     ("proto/src/generated/tally.bin", "tally.bin"),
-    ("libs/store-replica/src/tables.sql", "tables.sql"),
+    ("node/store-replica/src/tables.sql", "tables.sql"),
     ("tests/e2e/harness/policy.cedar", "policy/policy.cedar"),
     ("tests/e2e/harness/assets.toml", "policy/assets.toml"),
-    ("libs/agent/openapi.json", "agent-openapi.json"),
+    ("tools/agent/openapi.json", "agent-openapi.json"),
     ("clients/scenarios.json", "sdk/scenarios.json"),
     ("clients/python/tests/driver.py", "sdk/python/driver.py"),
     ("clients/typescript/test/driver.mjs", "sdk/typescript/driver.mjs"),

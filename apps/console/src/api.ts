@@ -96,7 +96,7 @@ export interface IndexedPayment {
   payee: string;
 }
 
-/** A request in the search index (`Entry` of libs/search-index). Absent texts are empty. */
+/** A request in the search index (`Entry` of support/search-index). Absent texts are empty. */
 export interface ActivityEntry {
   time: number;
   tenant: string;

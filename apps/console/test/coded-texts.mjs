@@ -16,7 +16,7 @@ const { FORMATS, TRANSLATIONS, translate } = await import(
   `data:text/javascript;base64,${Buffer.from(outputFiles[0].contents).toString("base64")}`
 );
 
-const messages = ["libs", "policy", "signer", "apps/node", "apps/helper"]
+const messages = ["libs", "policy", "signer", "node", "support", "tools", "apps/node", "apps/helper"]
   .flatMap(rustFiles)
   .filter((path) => path.includes("/src/"))
   .flatMap(codedMessages);

@@ -1,5 +1,5 @@
 // Usage: node speed.mjs TALLY EMPTY_FOLDER FILL [KEYS [REQUESTS]]. Prints how long each screen of a large cluster takes
-// to load in Chromium. FILL is the program libs/search-index/examples/fill.rs.
+// to load in Chromium. FILL is the program support/search-index/examples/fill.rs.
 
 import { execFileSync } from "node:child_process";
 import { join } from "node:path";

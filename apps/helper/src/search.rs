@@ -15,10 +15,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
-use tally_activity::{ActivityError, Gap, Index, KeyRows, Language, LogRoot, Period, Report, Scope};
 use tally_channel::Channel;
 use tally_channel::search::{Checkpoint, GetLogState, INDEX_FILE, LogState, ReadIndexPage};
 use tally_domain::{Digest, Reason, Refusal, UnixMillis};
+use tally_search_index::{ActivityError, Gap, Index, KeyRows, Language, LogRoot, Period, Report, Scope};
 use tokio::sync::Semaphore;
 
 /// How long the index follows the log after a query. It spans a weekend, for users who search every working day.

@@ -57,10 +57,10 @@ use tally_domain::{Incarnation, NodeName};
 use tally_policy::Bundle;
 use tally_ports::hsm::Hsm;
 use tally_ports::store::{Store, Write, WriteBatch};
-use tally_replica::Replica;
 use tally_signer::boot::{BootIdentity, UncertifiedBootKey};
 use tally_signer::fence::PeerRecord;
 use tally_signer::state_sync;
+use tally_store_replica::Replica;
 
 /// Runs the startup checks and builds the node's state. Also returns the older part of the audit log, which is verified
 /// while the node serves. `owner_store` is the store of a replica that has taken over.

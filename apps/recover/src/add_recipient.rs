@@ -6,8 +6,8 @@ use anyhow::{Context as _, ensure};
 use serde_json::json;
 use std::path::PathBuf;
 use tally_archive_tools::offline::LockedArchive;
+use tally_backup_format::KeyBits;
 use tally_domain::next_step::{Actor, NextStep, shell_quote};
-use tally_recovery::KeyBits;
 
 /// `tally-recover add-recipient`
 #[derive(Debug, clap::Args)]
@@ -24,7 +24,7 @@ pub struct AddRecipient {
 impl AddRecipient {
     /// Writes the recipient's key file, and reads it back.
     pub fn run(&self) -> anyhow::Result<CommandOutput> {
-        let recipient = tally_medium::read_key(&self.recipient)?;
+        let recipient = tally_backup_dir::read_key(&self.recipient)?;
         let mut archives = LockedArchive::find(&self.dir)?;
         // Access cannot be revoked, so the command never extends it to an archive that the user may have overlooked.
         let only = archives.pop().filter(|_| archives.is_empty());

@@ -9,8 +9,8 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use tally_archive_tools::export::{self, LogExport};
 use tally_archive_tools::offline::{Extraction, History, LockedArchive, Problem};
+use tally_backup_format::Decryptor;
 use tally_domain::next_step::{Actor, NextStep, shell_quote};
-use tally_recovery::Decryptor;
 
 /// Keeps the progress lines of a long run from flooding the terminal.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);

@@ -8,17 +8,17 @@
 use crate::{check, now};
 use anyhow::{Context as _, ensure};
 use std::collections::{BTreeMap, VecDeque};
+use tally_backup_dir::BackupDir;
+use tally_backup_format::{Backup, BackupKind, Decryptor, RecoveryKey, share};
 use tally_domain::key::KeyRecord;
 use tally_domain::{
     Attempt, DerivationPath, Digest, EcdsaEngine, Epoch, NodeName, PartyIndex, Purpose, RequestId, Scheme, SignerSet,
     Threshold,
 };
-use tally_medium::BackupDir;
 use tally_mpc::{
     BatchOffline, Handshake, Keygen, KeygenOutput, Outgoing, Pairings, Progress, Protocol, Reshare, ResharePlan,
     SessionContext, SessionId, SignInput, batch,
 };
-use tally_recovery::{Backup, BackupKind, Decryptor, RecoveryKey, share};
 
 const NAME: &str = "canary";
 

@@ -7,10 +7,10 @@
 use crate::custody::Custody;
 use anyhow::{Context as _, ensure};
 use std::collections::BTreeMap;
+use tally_backup_dir::BackupDir;
+use tally_backup_format::{Backup, BackupKind, Decryptor, Label, RecoveryError, RecoveryKey, share};
 use tally_domain::key::{KeyCertificate, KeyRecord};
-use tally_medium::BackupDir;
 use tally_mpc::BareShare;
-use tally_recovery::{Backup, BackupKind, Decryptor, Label, RecoveryError, RecoveryKey, share};
 
 /// Decrypts a share, and checks it against the public share in its key record.
 pub fn decrypt_share(backup: &Backup, decryptor: &dyn Decryptor) -> Result<BareShare, RecoveryError> {
@@ -55,7 +55,7 @@ pub fn latest_records(backup_dir: &BackupDir, kind: BackupKind) -> anyhow::Resul
 /// Identifies the node that a backup directory belongs to, and its recovery key. The key is the one from
 /// `--recovery-key`, or else that of the newest file.
 pub fn identify_node_and_key(backup_dir: &BackupDir, custody: &Custody) -> anyhow::Result<(Label, RecoveryKey)> {
-    let given = custody.recovery_key.first().map(|file| tally_medium::read_key(file)).transpose()?;
+    let given = custody.recovery_key.first().map(|file| tally_backup_dir::read_key(file)).transpose()?;
     let backups = backup_dir.list()?.into_keys().filter_map(|file| backup_dir.read(&file).ok());
     let is_candidate =
         |b: &Backup| b.label.kind != BackupKind::Grant && given.as_ref().is_none_or(|key| key.id() == b.recovery_key);

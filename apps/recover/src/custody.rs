@@ -6,10 +6,10 @@ use std::fs::OpenOptions;
 use std::io::{IsTerminal as _, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use tally_backup_dir::BackupDir;
+use tally_backup_format::{Decryptor, RECOVERY_SHARE_FILE_MAX_BYTES, RecoveryError, RecoveryKey, RecoveryShare};
 use tally_domain::{Digest, NodeName, SecretBytes};
 use tally_hsm_adapter::{OfflineHsm, read_pin_file};
-use tally_medium::BackupDir;
-use tally_recovery::{Decryptor, RECOVERY_SHARE_FILE_MAX_BYTES, RecoveryError, RecoveryKey, RecoveryShare};
 use zeroize::Zeroizing;
 
 /// Erases the screen and its scrollback, so that the next custodian does not see a recovery share.
@@ -71,7 +71,8 @@ impl Decryptor for HsmRecoveryKey {
 impl Custody {
     /// Loads the public file of the recovery key with this ID, from `--recovery-key` or else from the backup directory.
     pub fn key(&self, id: Digest, backup_dir: &BackupDir) -> anyhow::Result<RecoveryKey> {
-        let given = self.recovery_key.iter().map(|file| tally_medium::read_key(file)).collect::<Result<Vec<_>, _>>()?;
+        let given =
+            self.recovery_key.iter().map(|file| tally_backup_dir::read_key(file)).collect::<Result<Vec<_>, _>>()?;
         let key = given.into_iter().find(|key| key.id() == id).map_or_else(|| backup_dir.recovery_key(id), Ok);
         let key = key.with_context(|| format!("specify the public file of recovery key {id} with --recovery-key"))?;
         ensure!(key.id() == id, RecoveryError::OtherKey { needed: id, given: key.id() });
@@ -81,7 +82,7 @@ impl Custody {
     /// Chooses the one of an archive's recipients that the options identify, or the only one.
     pub fn choose_key(&self, recipients: &[&RecoveryKey]) -> anyhow::Result<RecoveryKey> {
         for file in &self.recovery_key {
-            let given = tally_medium::read_key(file)?;
+            let given = tally_backup_dir::read_key(file)?;
             if recipients.iter().any(|key| key.id() == given.id()) {
                 return Ok(given);
             }
@@ -150,7 +151,7 @@ fn unlock(
         let Some(share) = prompt_for_share(&prompt, key, &recovery_shares)? else { break };
         recovery_shares.push(share);
     }
-    Ok(Box::new(tally_recovery::unlock(key, &recovery_shares)?))
+    Ok(Box::new(tally_backup_format::unlock(key, &recovery_shares)?))
 }
 
 /// Reads a recovery share from a file.
@@ -161,7 +162,7 @@ pub fn read_recovery_share(file: &Path) -> anyhow::Result<RecoveryShare> {
         !looks_like_share || file.exists(),
         "specify a file name, never the recovery share itself; remove the share from the shell history"
     );
-    let bytes = Zeroizing::new(tally_medium::read(file, RECOVERY_SHARE_FILE_MAX_BYTES)?);
+    let bytes = Zeroizing::new(tally_backup_dir::read(file, RECOVERY_SHARE_FILE_MAX_BYTES)?);
     RecoveryShare::parse(&bytes).with_context(|| file.display().to_string())
 }
 

@@ -13,11 +13,11 @@ use anyhow::{Context as _, anyhow};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use tally_backup_dir::BackupDir;
+use tally_backup_format::drill::{Outcome, RECEIPT_FILE, Receipt};
+use tally_backup_format::{BackupKind, Decryptor, Label, RecoveryError, RecoveryKey, share};
 use tally_domain::next_step::{Actor, NextStep};
 use tally_domain::{Digest, KeyName, Scheme, UnixMillis};
-use tally_medium::BackupDir;
-use tally_recovery::drill::{Outcome, RECEIPT_FILE, Receipt};
-use tally_recovery::{BackupKind, Decryptor, Label, RecoveryError, RecoveryKey, share};
 
 /// `tally-recover drill`
 #[derive(Debug, clap::Args)]
@@ -149,7 +149,7 @@ impl Drill {
             )
         }));
         let json = merge_json(serde_json::to_value(&receipt)?, more);
-        self.report.iter().try_for_each(|file| tally_medium::write_new(file, format!("{json:#}\n").as_bytes()))?;
+        self.report.iter().try_for_each(|file| tally_backup_dir::write_new(file, format!("{json:#}\n").as_bytes()))?;
         let action = format!("if this was a copy, put its {RECEIPT_FILE} into the node's backup directory; then check");
         let status = NextStep::new(Actor::Operator(node_label.node), action).command("tally recovery status");
         Ok(CommandOutput { success: faults == 0, text: lines.join("\n"), json }.next_steps(&[status]))

@@ -32,7 +32,7 @@ impl Sign {
     pub fn run(&self) -> anyhow::Result<CommandOutput> {
         let scalar =
             self.scalar().with_context(|| format!("{} is not a valid exported Ed25519 key", self.key.display()))?;
-        let (public_key, message) = (public_point(&scalar), tally_medium::read(&self.message, FILE_MAX_BYTES)?);
+        let (public_key, message) = (public_point(&scalar), tally_backup_dir::read(&self.message, FILE_MAX_BYTES)?);
         // The tag and the scalar replace the prefix, which the RFC derives from the seed.
         let nonce = hash_to_scalar(&[b"tally/v1/exported-ed25519-nonce", scalar.as_bytes(), &message]);
         let commitment = public_point(&nonce);
@@ -49,7 +49,7 @@ impl Sign {
     }
 
     fn scalar(&self) -> anyhow::Result<Zeroizing<Scalar>> {
-        let bytes = Zeroizing::new(tally_medium::read(&self.key, FILE_MAX_BYTES)?);
+        let bytes = Zeroizing::new(tally_backup_dir::read(&self.key, FILE_MAX_BYTES)?);
         let text = Zeroizing::new(tally_domain::text::read(&bytes)?.into_owned());
         // The root key comes first in the file.
         let first_field = |name: &str| {

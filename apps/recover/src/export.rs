@@ -8,10 +8,10 @@ use anyhow::{Context as _, bail, ensure};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use tally_backup_dir::BackupDir;
+use tally_backup_format::{Backup, BackupKind, RecoveryError, share};
 use tally_domain::key::KeyRecord;
 use tally_domain::{DerivationPath, Digest, KeyName, NodeName, SecretBytes};
-use tally_medium::BackupDir;
-use tally_recovery::{Backup, BackupKind, RecoveryError, share};
 
 /// `tally-recover export`
 #[derive(Debug, clap::Args)]
@@ -69,7 +69,7 @@ impl Export {
         lines.push(match out {
             Some(out) => {
                 let text = wallet::file(record, &self.reconstruct(&found)?, &self.path, self.testnet)?;
-                tally_medium::write_new(out, text.expose())?;
+                tally_backup_dir::write_new(out, text.expose())?;
                 format!(
                     "{} holds the whole private key. Move the funds to a new key, then destroy the file.",
                     out.display()
@@ -94,7 +94,7 @@ impl Export {
             let matching: Vec<_> = if path.is_dir() {
                 check::backups_of_kind(&backup_dir, BackupKind::Share)?.filter(is_wanted).collect()
             } else {
-                Some(tally_medium::read_backup(path)?).into_iter().filter(is_wanted).collect()
+                Some(tally_backup_dir::read_backup(path)?).into_iter().filter(is_wanted).collect()
             };
             ensure!(!matching.is_empty(), "{} has no readable share of `{}`", path.display(), self.key);
             backups.extend(matching.into_iter().map(|backup| (backup, backup_dir.clone())));

@@ -9,9 +9,9 @@ use crate::{check, now};
 use anyhow::ensure;
 use serde_json::json;
 use std::path::PathBuf;
+use tally_backup_dir::BackupDir;
+use tally_backup_format::{Backup, BackupKind, Label, share};
 use tally_domain::next_step::{Actor, NextStep, shell_quote};
-use tally_medium::BackupDir;
-use tally_recovery::{Backup, BackupKind, Label, share};
 
 /// `tally-recover grant`
 #[derive(Debug, clap::Args)]
@@ -39,7 +39,7 @@ impl Grant {
     pub fn run(&self) -> anyhow::Result<CommandOutput> {
         check_new(&self.out)?;
         let (restore_request_key, backup_dir) =
-            (tally_medium::read_key(&self.request)?, BackupDir::at(&self.backup_dir));
+            (tally_backup_dir::read_key(&self.request)?, BackupDir::at(&self.backup_dir));
         let id: String = self.request_id.split_whitespace().collect();
         ensure!(
             id.eq_ignore_ascii_case(&restore_request_key.id().to_string()),
@@ -60,7 +60,7 @@ impl Grant {
                 has_later_epoch || retired_records.contains_key(&record.public_key)
             })
         };
-        let (mut grant, mut files, mut faults) = (tally_recovery::Grant::new(key.id()), Vec::new(), Vec::new());
+        let (mut grant, mut files, mut faults) = (tally_backup_format::Grant::new(key.id()), Vec::new(), Vec::new());
         for file in backup_dir.list()?.into_keys() {
             progress(&file);
             let mut add = || {
@@ -76,7 +76,7 @@ impl Grant {
         }
         let encrypted_grant =
             Backup::seal(grant.to_draft(cluster, node.clone()), &restore_request_key, now(), &mut rand::rng())?;
-        tally_medium::write_new(&self.out, encrypted_grant.to_text().as_bytes())?;
+        tally_backup_dir::write_new(&self.out, encrypted_grant.to_text().as_bytes())?;
         let out = shell_quote(&self.out);
         let mut lines: Vec<_> = faults.iter().map(|fault| format!("FAILED {fault}")).collect();
         lines.push(format!("{out} decrypts {} files of {node}", files.len()));

@@ -8,10 +8,10 @@ mod keys;
 
 use anyhow::{Context as _, bail, ensure};
 use std::collections::{BTreeMap, BTreeSet};
+use tally_backup_dir::BackupDir;
+use tally_backup_format::hsm_backup::{self, Machine, Manifest, Reader};
+use tally_backup_format::{Backup, BackupKind, Decryptor, RecoveryError};
 use tally_domain::{Digest, KeyName, NodeName, UnixMillis};
-use tally_medium::BackupDir;
-use tally_recovery::hsm_backup::{self, Machine, Manifest, Reader};
-use tally_recovery::{Backup, BackupKind, Decryptor, RecoveryError};
 
 /// One node's HSM key backups under one recovery key.
 pub struct HsmBackups<'a> {

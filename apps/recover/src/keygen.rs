@@ -7,11 +7,11 @@ use anyhow::{Context as _, bail, ensure};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use tally_backup_dir::{read_key, write_new};
+use tally_backup_format::{Decryptor, KeyBits, PrivateKey, RecoveryKey};
 use tally_domain::NodeName;
 use tally_domain::next_step::{Actor, NextStep, shell_quote};
 use tally_hsm_adapter::OfflineHsm;
-use tally_medium::{read_key, write_new};
-use tally_recovery::{Decryptor, KeyBits, PrivateKey, RecoveryKey};
 use zeroize::Zeroizing;
 
 /// `tally-recover keygen`
@@ -122,7 +122,7 @@ impl Keygen {
     fn split(&self, bits: KeyBits, needed: u8) -> anyhow::Result<RecoveryKey> {
         let count = u8::try_from(self.recovery_share.len()).unwrap_or(u8::MAX);
         let (key, recovery_shares) =
-            tally_recovery::split(&PrivateKey::generate(bits)?, needed, count, &mut rand::rng())?;
+            tally_backup_format::split(&PrivateKey::generate(bits)?, needed, count, &mut rand::rng())?;
         for (share, file) in recovery_shares.iter().zip(&self.recovery_share) {
             let (number, node, id) = (share.number(), &self.node, key.id());
             let what = if self.archive_only { "audit log archives" } else { "its backups" };
@@ -135,7 +135,7 @@ impl Keygen {
             self.recovery_share.iter().map(|file| read_recovery_share(file)).collect::<Result<Vec<_>, _>>()?;
         recovery_shares
             .windows(needed.into())
-            .try_for_each(|subset| test_decryption(&key, &tally_recovery::unlock(&key, subset)?))?;
+            .try_for_each(|subset| test_decryption(&key, &tally_backup_format::unlock(&key, subset)?))?;
         Ok(key)
     }
 

@@ -5,11 +5,11 @@ use serde_json::{Value, json};
 use std::io::{IsTerminal as _, Write as _};
 use std::path::Path;
 use std::process::ExitCode;
+use tally_backup_dir::BackupDirError;
+use tally_backup_format::RecoveryError;
 use tally_domain::next_step::NextStep;
 use tally_key_file::KeyFileError;
-use tally_medium::BackupDirError;
 use tally_ports::hsm::HsmError;
-use tally_recovery::RecoveryError;
 
 /// A command's result.
 pub struct CommandOutput {

@@ -82,7 +82,7 @@ impl Split {
 }
 
 fn read_request(file: &Path, scheme: Scheme) -> anyhow::Result<ImportRequest> {
-    let request = ImportRequest::parse(&tally_medium::read(file, FILE_MAX_BYTES)?);
+    let request = ImportRequest::parse(&tally_backup_dir::read(file, FILE_MAX_BYTES)?);
     let request = request.with_context(|| file.display().to_string())?;
     let requested = request.target().spec.scheme;
     ensure!(
@@ -106,10 +106,10 @@ fn write_shares(
     ensure!(dealt.public_key == found.public_key, "the shares do not belong to the key that has the expected address");
     // Every threshold key has children, so a key without a chain code gets a new one.
     let chain_code = found.chain_code.unwrap_or_else(|| Digest(rand::random()));
-    let text = tally_recovery::import::seal(request, &dealt, chain_code, &mut rng)?.to_text();
-    tally_medium::write_new(out, text.as_bytes())?;
+    let text = tally_backup_format::import::seal(request, &dealt, chain_code, &mut rng)?.to_text();
+    tally_backup_dir::write_new(out, text.as_bytes())?;
     ensure!(
-        SplitFile::parse(&tally_medium::read(out, FILE_MAX_BYTES)?).is_ok_and(|file| file.to_text() == text),
+        SplitFile::parse(&tally_backup_dir::read(out, FILE_MAX_BYTES)?).is_ok_and(|file| file.to_text() == text),
         "{} differs from the data that was written: check the storage device",
         out.display()
     );

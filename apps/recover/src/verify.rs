@@ -6,10 +6,10 @@ use crate::{check, hsm_backups, wallet};
 use anyhow::{bail, ensure};
 use serde_json::json;
 use std::path::PathBuf;
+use tally_backup_dir::BackupDir;
+use tally_backup_format::{BackupKind, Label, RecoveryError, hsm_backup, share};
 use tally_domain::DerivationPath;
 use tally_domain::key::KeyRecord;
-use tally_medium::BackupDir;
-use tally_recovery::{BackupKind, Label, RecoveryError, hsm_backup, share};
 
 /// `tally-recover verify`
 #[derive(Debug, clap::Args)]
@@ -33,7 +33,7 @@ impl Verify {
 
     fn check(&self) -> anyhow::Result<CommandOutput> {
         ensure!(!self.file.is_dir(), "{} is a directory: specify a single file, or run a drill", self.file.display());
-        let (backup, backup_dir) = (tally_medium::read_backup(&self.file)?, BackupDir::at(parent_dir(&self.file)));
+        let (backup, backup_dir) = (tally_backup_dir::read_backup(&self.file)?, BackupDir::at(parent_dir(&self.file)));
         let Label { kind, cluster, node, name, version, .. } = &backup.label;
         let record = (*kind == BackupKind::Share).then(|| share::record(&backup)).transpose()?;
         let certified = record.as_ref().map(|record| is_certified(record, &backup_dir)).transpose()?;

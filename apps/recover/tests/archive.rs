@@ -16,7 +16,7 @@ fn archive(dir: &Path, machine: u8) -> Archive {
     let archive = testing::archive(Arc::new(Folder::at(dir)), machine);
     archive.create().unwrap();
     for id in ["4cfcd951", "ff524817"] {
-        let key = tally_medium::read_key(&fixture(&format!("format-1/recovery-key.{id}.pem"))).unwrap();
+        let key = tally_backup_dir::read_key(&fixture(&format!("format-1/recovery-key.{id}.pem"))).unwrap();
         archive.add_recipient(&key).unwrap();
     }
     archive
@@ -67,7 +67,7 @@ fn old_recovery_shares_add_a_recipient_to_a_former_machines_archive() {
     let dir = temp.path();
     let former = testing::archive(Arc::new(Folder::at(dir)), 1);
     former.create().unwrap();
-    former.add_recipient(&tally_medium::read_key(&fixture("format-1/recovery-key.4cfcd951.pem")).unwrap()).unwrap();
+    former.add_recipient(&tally_backup_dir::read_key(&fixture("format-1/recovery-key.4cfcd951.pem")).unwrap()).unwrap();
     Log::new(16).write(&former, 0..16).unwrap();
     std::fs::copy(fixture("format-1/recovery-key.ff524817.pem"), dir.join("new.pem")).unwrap();
     archive(dir, 2);

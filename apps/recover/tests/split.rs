@@ -1,4 +1,4 @@
-//! How `tally-recover split` obtains secrets and reports mistakes. `libs/key-file` tests the formats, and the
+//! How `tally-recover split` obtains secrets and reports mistakes. `support/key-file` tests the formats, and the
 //! end-to-end tests import the result.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
 

@@ -2,8 +2,8 @@
 
 use crate::{Archive, ArchiveError, ArchiveKey};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use tally_backup_format::{Decryptor, KEY_FILE_MAX_BYTES, RecoveryError, RecoveryKey};
 use tally_domain::SecretBytes;
-use tally_recovery::{Decryptor, KEY_FILE_MAX_BYTES, RecoveryError, RecoveryKey};
 
 /// The directory of the key files.
 pub const KEYS_DIR: &str = "keys";

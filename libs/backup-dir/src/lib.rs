@@ -13,9 +13,11 @@ use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
+use tally_backup_format::drill::{RECEIPT_FILE, RECEIPT_MAX_BYTES, Receipt};
+use tally_backup_format::{
+    Backup, FILE_MAX_BYTES, FILE_SUFFIX, FILES_MAX, KEY_FILE_MAX_BYTES, RecoveryError, RecoveryKey,
+};
 use tally_domain::Digest;
-use tally_recovery::drill::{RECEIPT_FILE, RECEIPT_MAX_BYTES, Receipt};
-use tally_recovery::{Backup, FILE_MAX_BYTES, FILE_SUFFIX, FILES_MAX, KEY_FILE_MAX_BYTES, RecoveryError, RecoveryKey};
 
 /// Why a file was not read or written.
 #[derive(Debug, thiserror::Error)]

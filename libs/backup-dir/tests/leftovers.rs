@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "tests fail loudly")]
 
 use std::fs;
-use tally_medium::BackupDir;
+use tally_backup_dir::BackupDir;
 
 #[test]
 fn a_leftover_is_overwritten_unless_a_snapshot_shares_its_blocks() {

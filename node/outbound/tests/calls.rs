@@ -11,5 +11,5 @@ mod calls {
 
 // Including the one file keeps the SDK and the policy engine out of this crate's tests.
 #[expect(dead_code, reason = "other tests use the remaining behaviors")]
-#[path = "../../devtools/src/dev/processor.rs"]
+#[path = "../../../tools/devtools/src/dev/processor.rs"]
 mod test_processor;

@@ -1,7 +1,7 @@
 //! Measures replicas with a large store, on a PostgreSQL server with a synchronous standby. The baselines are the same
 //! store without replicas, and a plain copy of its file.
 //!
-//! Run `cargo bench -p tally-replica --bench large_store -- MEGABYTES`. The default is 3000. The temporary directory
+//! Run `cargo bench -p tally-store-replica --bench large_store -- MEGABYTES`. The default is 3000. The temporary directory
 //! needs eight times that space.
 #![allow(clippy::unwrap_used, clippy::print_stdout, missing_docs, reason = "a measuring program, run by hand")]
 
@@ -11,10 +11,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tally_domain::SecretBytes;
 use tally_ports::store::{Store as _, WriteBatch};
-use tally_replica::testing::{Postgres, free_port, url};
-use tally_replica::{CopyState, Database, Durability, Follower, FollowerState, JournalKey, PollOutcome, Replica};
-use tally_replica::{LEASE_RANGE, ReplicaError, SNAPSHOT_AFTER_BYTES, Settings, SynchronousCommit, move_in};
 use tally_store::{Options, SqliteStore};
+use tally_store_replica::testing::{Postgres, free_port, url};
+use tally_store_replica::{CopyState, Database, Durability, Follower, FollowerState, JournalKey, PollOutcome, Replica};
+use tally_store_replica::{LEASE_RANGE, ReplicaError, SNAPSHOT_AFTER_BYTES, Settings, SynchronousCommit, move_in};
 use tempfile::TempDir;
 
 const DB: &str = "postgres";

@@ -14,8 +14,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tally_archive::internals::{KEYS_DIR, MARKER_MAX_BYTES, decrypt_key_file, field, unavailable};
 use tally_archive::{Archive, ArchiveError, Folder, MARKER, Storage as _};
+use tally_backup_format::{Decryptor, KEY_FILE_MAX_BYTES, RecoveryError, RecoveryKey};
 use tally_domain::{ClusterId, NodeName};
-use tally_recovery::{Decryptor, KEY_FILE_MAX_BYTES, RecoveryError, RecoveryKey};
 
 /// The directory of one log's archive, before it is decrypted.
 #[derive(Debug)]

@@ -8,9 +8,9 @@ mod synthetic;
 use serde_json::json;
 use std::time::Instant;
 use synthetic::{DAY_MS, DAYS};
-use tally_activity::{Filter, Index, KeyRows, Language, LogRoot, Period, Scope};
 use tally_domain::{Digest, UnixMillis};
 use tally_policy::{UserAccess, View};
+use tally_search_index::{Filter, Index, KeyRows, Language, LogRoot, Period, Scope};
 
 const REQUESTS: u64 = 1_000_000;
 const RUNS: usize = 5;

@@ -1,12 +1,12 @@
 //! Adds synthetic requests from the last 90 days to the index of a stopped test node, to measure the console's screens.
 //!
-//!     cargo run --release -p tally-activity --example fill -- DATA_DIR/console/activity.db TENANT COUNT
+//!     cargo run --release -p tally-search-index --example fill -- DATA_DIR/console/activity.db TENANT COUNT
 
 #[path = "../benches/support/synthetic.rs"]
 mod synthetic;
 
 use std::time::{SystemTime, UNIX_EPOCH};
-use tally_activity::Index;
+use tally_search_index::Index;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();

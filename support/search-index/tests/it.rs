@@ -7,10 +7,10 @@ mod random;
 mod screens;
 
 use serde_json::{Value, json};
-use tally_activity::{Filter, Index, IndexEvent, KeyRows, Language, LogRoot, Period, Scope};
 use tally_domain::{Digest, RequestId, UnixMillis};
 use tally_events::{Kind, RequestDetails};
 use tally_policy::{Payout, UserAccess, View};
+use tally_search_index::{Filter, Index, IndexEvent, KeyRows, Language, LogRoot, Period, Scope};
 
 const DAY_MS: u64 = 86_400_000;
 const VENDOR: &str = "0x70997970c51812dc3a010c7d01b50e0d17dc79c8";
@@ -182,7 +182,7 @@ fn a_report_adds_exactly_and_shows_only_its_scope() {
             )
             .unwrap()
     };
-    let rows = |report: &tally_activity::Report, id| {
+    let rows = |report: &tally_search_index::Report, id| {
         report
             .tables
             .iter()
@@ -278,5 +278,5 @@ fn a_report_fails_instead_of_leaving_an_invalid_amount_out_of_a_total() {
     let root = LogRoot { node: "node-1".parse().unwrap(), size: 8, root: Digest([1; 32]), checkpoint: String::new() };
     let period = Period { since: UnixMillis(0), until: UnixMillis(6 * DAY_MS + 1) };
     let report = index.report(&Scope::All, period, &root, Language::English, KeyRows::All);
-    assert!(matches!(report, Err(tally_activity::ActivityError::InvalidAmount)));
+    assert!(matches!(report, Err(tally_search_index::ActivityError::InvalidAmount)));
 }

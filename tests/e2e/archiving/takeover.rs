@@ -7,7 +7,7 @@ use crate::harness::ports;
 use crate::harness::replicas::{self, Replica, owner};
 use crate::harness::vault::verify_audit_logs;
 use tally_node::timings::TEST_TIMINGS;
-use tally_replica::testing::{Postgres, url};
+use tally_store_replica::testing::{Postgres, url};
 
 fn launch(replica: &mut Replica) {
     let mut command = tallyd(&replica.config);

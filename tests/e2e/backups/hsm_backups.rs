@@ -80,7 +80,7 @@ pub async fn pruning_a_copy_keeps_unreplaced_files(cluster: &Cluster) {
     for kind in ["home.", "kek.", "domain.", "cards."] {
         let before = count();
         assert!(prune(cluster, 1, "medium-1 offsite").contains("up to date") && count() == before, "{kind}");
-        let snapshot = tally_medium::BackupDir::at(&cluster.file("snapshot"));
+        let snapshot = tally_backup_dir::BackupDir::at(&cluster.file("snapshot"));
         for file in snapshot.list().unwrap().into_keys().filter(|file| file.starts_with(kind)) {
             std::fs::copy(snapshot.dir().join(&file), cluster.file("offsite").join(&file)).unwrap();
         }

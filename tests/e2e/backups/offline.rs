@@ -5,9 +5,9 @@ use crate::harness::custody::recovery_share_args;
 use crate::harness::programs;
 use crate::harness::telemetry::metric_value;
 use std::os::unix::fs::PermissionsExt as _;
+use tally_backup_format::{Backup, RecoveryKey, share};
 use tally_client::BackupsInfo;
 use tally_domain::{Digest, SecretBytes};
-use tally_recovery::{Backup, RecoveryKey, share};
 
 pub fn verify(cluster: &Cluster) {
     let file = &cluster.backup_files(0, "share.hot")[0];
@@ -45,12 +45,14 @@ pub async fn drill(cluster: &Cluster) {
 
     // A bad backup that only decryption can distinguish from a good one.
     let file = cluster.file(&cluster.backup_files(0, "share.fast")[0]);
-    let (real, key) =
-        (tally_medium::read_backup(&file).unwrap(), tally_medium::read_key(&cluster.file("node-1.pem")).unwrap());
+    let (real, key) = (
+        tally_backup_dir::read_backup(&file).unwrap(),
+        tally_backup_dir::read_key(&cluster.file("node-1.pem")).unwrap(),
+    );
     let wrong = share::draft(&share::record(&real).unwrap(), &real.label.node, SecretBytes::new(vec![1; 32]));
     let wrong = Backup::seal(wrong, &key, real.created_at, &mut rand::rng()).unwrap();
     cluster.copy_backups(0, "copy", "certificate.hot");
-    tally_medium::BackupDir::at(&cluster.file("copy")).write(&wrong).unwrap();
+    tally_backup_dir::BackupDir::at(&cluster.file("copy")).write(&wrong).unwrap();
     std::fs::copy(cluster.file("medium-1/drill.json"), cluster.file("copy/drill.json")).unwrap();
     let drill = format!("tally recovery drill medium-1 --recovery-key node-1.pem {}", recovery_share_args(0));
     let report = cluster.run_json(1, &format!("{} --abandoned hot", drill.replace("medium-1", "copy")));

@@ -8,12 +8,12 @@ use crate::harness::custody::{backup_dir, recovery_share_args};
 use crate::harness::requests::*;
 use crate::harness::states::wait_all_connected;
 use crate::harness::vault::home;
+use tally_backup_format::{Backup, BackupKind, share};
 use tally_client::RequestParams;
 use tally_domain::key::change::{ShareChange, ShareChangeParams};
 use tally_domain::{Epoch, Purpose, Reason, Scheme};
 use tally_policy::VALIDITY_MAX_MS;
 use tally_policy_tools::with_nodes;
-use tally_recovery::{Backup, BackupKind, share};
 
 const RULES: &str = r#"
 @id("life-of-keys")
@@ -214,15 +214,15 @@ fn the_first_node_restores(cluster: &Cluster) {
     for phrase in ["OLDER_EPOCH", "key gone: it was retired", "key hot: this node has its share"] {
         assert!(output_text.contains(phrase), "{output_text}");
     }
-    let hot = tally_medium::read_backup(&cluster.file(&cluster.backup_files(0, "share.hot")[0])).unwrap();
+    let hot = tally_backup_dir::read_backup(&cluster.file(&cluster.backup_files(0, "share.hot")[0])).unwrap();
     let end = share::certificate_draft(BackupKind::Retirement, &share::record(&hot).unwrap(), &hot.label.node, &[]);
     let end = Backup::seal(
         end,
-        &tally_medium::read_key(&cluster.file("node-1.pem")).unwrap(),
+        &tally_backup_dir::read_key(&cluster.file("node-1.pem")).unwrap(),
         hot.created_at,
         &mut rand::rng(),
     );
-    tally_medium::BackupDir::at(&cluster.file("stale")).write(&end.unwrap()).unwrap();
+    tally_backup_dir::BackupDir::at(&cluster.file("stale")).write(&end.unwrap()).unwrap();
     assert!(cluster.run_text(1, &stale).contains("cannot verify end.hot"));
     assert!(cluster.run_text(0, restore).contains("key fast: epoch 2"));
     assert!(cluster.run_text(1, restore).contains("no open request"));

@@ -66,16 +66,16 @@ impl Cluster {
 
     /// The files in the backup directory of node `i` whose names begin with `start`.
     pub fn backup_files(&self, i: usize, start: &str) -> Vec<String> {
-        let names = tally_medium::BackupDir::at(&self.file(&backup_dir(i))).list().unwrap().into_keys();
+        let names = tally_backup_dir::BackupDir::at(&self.file(&backup_dir(i))).list().unwrap().into_keys();
         names.filter(|name| name.starts_with(start)).map(|name| format!("{}/{name}", backup_dir(i))).collect()
     }
 
     /// Copies the backups and the recovery key file of node `i` to a new directory, skipping files whose names contain
     /// `without`.
     pub fn copy_backups(&self, i: usize, to: &str, without: &str) {
-        let key = tally_medium::read_key(&self.file(&format!("{}.pem", self.nodes[i].name))).unwrap();
-        let key = format!("{}/{}", backup_dir(i), tally_recovery::RecoveryKey::file_name(key.id()));
-        let stamps = || tally_medium::BackupDir::at(&self.file(&backup_dir(i))).list().unwrap();
+        let key = tally_backup_dir::read_key(&self.file(&format!("{}.pem", self.nodes[i].name))).unwrap();
+        let key = format!("{}/{}", backup_dir(i), tally_backup_format::RecoveryKey::file_name(key.id()));
+        let stamps = || tally_backup_dir::BackupDir::at(&self.file(&backup_dir(i))).list().unwrap();
         let copy =
             |file: &String| std::fs::copy(self.file(file), self.file(&file.replace(&backup_dir(i), to))).map(drop);
         // A running node replaces files after each use of a KEK, so retry until the copy is consistent.

@@ -1,3 +1,3 @@
 //! Ports for servers that tests start.
 
-pub use tally_replica::testing::free_port as free;
+pub use tally_store_replica::testing::free_port as free;

@@ -1,4 +1,4 @@
-//! A program that stands in for the helper (`libs/channel/tests/stand_in`) tries to reach this test's own node.
+//! A program that stands in for the helper (`node/channel/tests/stand_in`) tries to reach this test's own node.
 
 use super::{install, install_helper, start, warns_of};
 use crate::harness::cluster::Cluster;

@@ -7,9 +7,9 @@ use crate::harness::custody::{backup_dir, recovery_share_args};
 use crate::harness::requests::reason;
 use crate::harness::vault::change;
 use std::os::unix::process::ExitStatusExt as _;
+use tally_backup_format::{Backup, Draft};
 use tally_domain::{KekChange, Reason, SecretBytes};
 use tally_node::timings::Task;
-use tally_recovery::{Backup, Draft};
 
 /// Runs `check` while the file whose name begins with `start` is missing, or is replaced by a forgery that anyone could
 /// make.
@@ -22,7 +22,7 @@ fn with_bad_file(cluster: &Cluster, start: &str, forged: bool, check: impl FnOnc
         if let Some(manifest) = fields.get_mut("manifest") {
             *manifest = manifest.replace(&hex::encode("twice"), &hex::encode("trice"));
         }
-        let key = tally_medium::read_key(&cluster.file("node-1.pem")).unwrap();
+        let key = tally_backup_dir::read_key(&cluster.file("node-1.pem")).unwrap();
         let draft = Draft { label, fields, wrapped, secret: SecretBytes::new(Vec::new()) };
         std::fs::write(&path, Backup::seal(draft, &key, created, &mut rand::rng()).unwrap().to_text()).unwrap();
     }
@@ -52,7 +52,7 @@ pub fn grant(cluster: &Cluster) {
     ["request", "grant"].iter().for_each(|earlier| drop(std::fs::remove_file(cluster.file(earlier))));
     let requested = cluster.nodes[0].tallyd().arg("--restore-request").arg(cluster.file("request")).output().unwrap();
     assert!(requested.status.success(), "{requested:?}");
-    let id = tally_medium::read_key(&cluster.file("request")).unwrap().id();
+    let id = tally_backup_dir::read_key(&cluster.file("request")).unwrap().id();
     cluster.run_json(
         0,
         &format!(

@@ -16,7 +16,7 @@ use std::process::Command;
 use tally_client::{Client, RequestParams};
 use tally_domain::roster::RosterNode;
 use tally_domain::{Purpose, Scheme};
-use tally_replica::testing::Postgres;
+use tally_store_replica::testing::Postgres;
 
 /// The validity of the last bundle: long enough to finish recording on a busy machine. It has expired on any later day,
 /// so the test behaves the same whenever it runs.

@@ -20,7 +20,7 @@ use tally_domain::dsse::{Envelope, Signature, SigningKey, content_digest};
 use tally_domain::passkey::{Assertion, Passkey, PasskeySignature, RelyingParty};
 use tally_domain::{ApproverName, Digest, Epoch};
 use tally_policy::EnrolledPasskey;
-use tally_replica::testing::{Postgres, url};
+use tally_store_replica::testing::{Postgres, url};
 
 /// The key that was repaired for the replaced node, and then reshared to 3 of 3.
 pub const RESHARED: &str = "reshared";

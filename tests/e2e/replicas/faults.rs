@@ -16,7 +16,7 @@ use std::time::Duration;
 use tally_client::{Client, RequestParams, Signed, SignedIntent};
 use tally_domain::Reason;
 use tally_domain::token::CardToken;
-use tally_replica::testing::{Postgres, Relay, url};
+use tally_store_replica::testing::{Postgres, Relay, url};
 use tally_tokenization::Call;
 
 /// The limit in whole USDC. Each payment is 1 USDC.

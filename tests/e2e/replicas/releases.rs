@@ -8,7 +8,7 @@ use crate::harness::replicas::{self, Replica, owner};
 use crate::harness::requests::*;
 use crate::harness::{ports, released};
 use std::process::Command;
-use tally_replica::testing::{Postgres, url};
+use tally_store_replica::testing::{Postgres, url};
 
 fn released_tallyd(replica: &Replica) -> Command {
     let mut command = Command::new(released::program("tallyd"));

@@ -108,7 +108,7 @@ fn is_safe(keyword: &str, old: &Value, new: &Value, direction: Direction) -> boo
 
 #[test]
 fn todays_api_only_adds_to_that_of_every_release() {
-    let today = read(&tally_checkout::path("libs/agent/openapi.json"));
+    let today = read(&tally_checkout::path("tools/agent/openapi.json"));
     let versions = std::fs::read_to_string(tally_checkout::path("tests/compat/versions")).unwrap();
     // Earlier releases have no agent.
     let versions: Vec<_> = versions.lines().skip_while(|version| *version != "0.3.0").collect();
@@ -121,7 +121,7 @@ fn todays_api_only_adds_to_that_of_every_release() {
 
 fn recorded(version: &str) -> Value {
     let file = tally_checkout::path(format!("tests/compat/{version}/agent-openapi.json"));
-    assert!(file.is_file(), "copy that release's libs/agent/openapi.json to {}", file.display());
+    assert!(file.is_file(), "copy that release's tools/agent/openapi.json to {}", file.display());
     read(&file)
 }
 

@@ -9,17 +9,17 @@ use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
+use tally_backup_format::drill::Receipt;
+use tally_backup_format::hsm_backup::{self, KeyFile, Machine, Manifest, Reader};
+use tally_backup_format::{
+    Backup, BackupKind, Decryptor, Draft, Grant, Label, RecoveryError, RecoveryKey, RecoveryShare, share,
+};
 use tally_domain::boot::SignedMessage;
 use tally_domain::key::KeyCertificate;
 use tally_domain::key::end::RetirementCertificate;
 use tally_domain::{Digest, KekState, SecretBytes};
 use tally_ports::store::hsm_backup::{
     CardImage, DomainImage, DomainKeyImage, KeyCopy, KeyImage, PageImage, PageRef, VersionImage,
-};
-use tally_recovery::drill::Receipt;
-use tally_recovery::hsm_backup::{self, KeyFile, Machine, Manifest, Reader};
-use tally_recovery::{
-    Backup, BackupKind, Decryptor, Draft, Grant, Label, RecoveryError, RecoveryKey, RecoveryShare, share,
 };
 
 pub const DICTIONARY: &[&str] = &[

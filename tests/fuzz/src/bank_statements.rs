@@ -71,8 +71,8 @@ const PAYMENT: &str = "<Document xmlns='urn:iso:std:iso:20022:tech:xsd:pain.001.
 /// One with the elements of version 02, and one with those of later versions.
 pub fn files() -> Vec<Vec<u8>> {
     let all = [
-        include_str!("../../../libs/settlement/tests/samples/camt.053.001.02.xml"),
-        include_str!("../../../libs/settlement/tests/samples/camt.053.001.08.xml"),
+        include_str!("../../../tools/settlement/tests/samples/camt.053.001.02.xml"),
+        include_str!("../../../tools/settlement/tests/samples/camt.053.001.08.xml"),
     ];
     all.map(|text| text.as_bytes().to_vec()).into()
 }

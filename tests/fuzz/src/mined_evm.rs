@@ -18,7 +18,7 @@ static GENUINE: LazyLock<BTreeSet<(Address, B256)>> = LazyLock::new(|| {
 });
 
 fn sample_blocks() -> Vec<(u64, Value)> {
-    let samples = include_str!("../../../libs/settlement/tests/samples/evm-transactions.json");
+    let samples = include_str!("../../../tools/settlement/tests/samples/evm-transactions.json");
     let hash = B256::ZERO.to_string();
     let block =
         |tx| json!({ "number": "0x1", "timestamp": "0x1", "hash": hash, "parentHash": hash, "transactions": [tx] });

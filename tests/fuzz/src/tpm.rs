@@ -7,8 +7,8 @@ use tally_audit_verify::tpm::{Pins, check};
 use tally_audit_verify::verify::StartLine;
 use tally_domain::{Digest, Incarnation};
 
-const PINS: &str = include_str!("../../../libs/audit-verify/tests/vectors/tpm-pins.toml");
-const QUOTE: &[u8] = include_bytes!("../../../libs/audit-verify/tests/vectors/tpm-quote.bin");
+const PINS: &str = include_str!("../../../support/audit-verify/tests/vectors/tpm-pins.toml");
+const QUOTE: &[u8] = include_bytes!("../../../support/audit-verify/tests/vectors/tpm-quote.bin");
 const SIGNATURE_BYTES: usize = 72;
 
 pub fn quote(input: &[u8]) -> Verdict {

@@ -29,7 +29,7 @@ SECTIONS = {
     "archive": archive.run,
 }
 
-PACKAGES = ["tallyd", "hsmd", "tally", "tally-policy", "tally-store", "tally-activity", "tally-chains", "tally-mpc"]
+PACKAGES = ["tallyd", "hsmd", "tally", "tally-policy", "tally-store", "tally-search-index", "tally-chains", "tally-mpc"]
 PACKAGES += ["tally-helper", "tally-agent"]
 CRITERION = ["--bench", "--warm-up-time=0.5", "--measurement-time=1"]
 # The benchmarks of single crates, with their arguments.

@@ -61,7 +61,7 @@ fn stale_pages(root: &Path, programs: &Path) -> anyhow::Result<Vec<(String, Stri
         read(&root.join(path)).map(|text| if path.ends_with(".rs") { join_continued(&text) } else { text })
     };
     let mut config = source("apps/node/src/config.rs")?;
-    config += &source("libs/channel/src/sinks/config.rs")?;
+    config += &source("node/channel/src/sinks/config.rs")?;
     for file in files_below(&root.join("apps/node/src/config"))? {
         config += &read(&file)?;
     }

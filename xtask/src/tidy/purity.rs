@@ -25,7 +25,7 @@ pub const PURE: &[&str] = &[
     "audit",
     "audit-verify",
     "tokenization",
-    "recovery",
+    "backup-format",
     "events",
     "event-delivery",
     "signer",

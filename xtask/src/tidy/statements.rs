@@ -1,4 +1,4 @@
-//! Checks that `libs/store/` runs its SQL through `sql.rs`. That module records writes for the journal from which
+//! Checks that `node/store/` runs its SQL through `sql.rs`. That module records writes for the journal from which
 //! replicas update their databases, so they would miss a write that bypasses it.
 
 use std::path::Path;
@@ -14,7 +14,7 @@ const ALLOWED_FILES: [&str; 5] =
 /// Methods of `rusqlite` that run a statement or prepare one.
 const METHODS: [&str; 6] = ["execute", "execute_batch", "prepare", "prepare_cached", "query_one", "query_row"];
 
-/// Checks one file of `libs/store/src`.
+/// Checks one file of `node/store/src`.
 pub fn check(file: &SourceFile) -> Vec<Finding> {
     let may_run_sql = ALLOWED_FILES.iter().any(|allowed| file.path_in_crate.as_path() == Path::new(allowed));
     if file.short_name != "store" || !file.path_in_crate.starts_with("src") || may_run_sql {

@@ -11,11 +11,11 @@ use anyhow::{Context as _, ensure};
 use hsm_backups::HsmBackups;
 use serde_json::json;
 use std::path::PathBuf;
+use tally_backup_dir::BackupDir;
+use tally_backup_format::{Backup, BackupKind, share};
 use tally_cli_support::output::{CommandOutput, field};
 use tally_client::{BackupsInfo, Client, KeyBacking};
 use tally_domain::NodeName;
-use tally_medium::BackupDir;
-use tally_recovery::{Backup, BackupKind, share};
 
 /// `tally recovery prune`
 #[derive(Debug, clap::Args)]

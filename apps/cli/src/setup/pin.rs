@@ -6,13 +6,13 @@ use crate::enrolment::{Enrolment, Entry};
 use anyhow::Context as _;
 use serde_json::json;
 use std::path::PathBuf;
+use tally_backup_dir::BackupDir;
 use tally_cli_support::bundle::read;
 use tally_cli_support::clock;
 use tally_cli_support::output::{CommandOutput, UsageError};
 use tally_cli_support::{disk, input};
 use tally_domain::roster::Roster;
 use tally_domain::{Digest, NodeName};
-use tally_medium::BackupDir;
 use tally_policy::Trust;
 
 const BUNDLE: &str = "pinned.bundle";

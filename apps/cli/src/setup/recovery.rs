@@ -3,10 +3,10 @@
 use anyhow::Context as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use tally_backup_dir::BackupDir;
+use tally_backup_format::RecoveryKey;
 use tally_cli_support::output::UsageError;
 use tally_domain::Digest;
-use tally_medium::BackupDir;
-use tally_recovery::RecoveryKey;
 
 /// The node's recovery key and backup directory.
 #[derive(Debug, clap::Args)]
@@ -36,7 +36,7 @@ impl RecoveryArgs {
             return Err(UsageError(format!("there is no directory {}: {advice}", dir.display())).into());
         }
         let key = match &self.recovery_key {
-            Some(file) => tally_medium::read_key(file)?,
+            Some(file) => tally_backup_dir::read_key(file)?,
             None => BackupDir::at(dir).recovery_key(id).with_context(|| {
                 format!("{} has no recovery key with that ID; check the ID, or pass --recovery-key", dir.display())
             })?,

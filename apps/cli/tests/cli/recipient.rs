@@ -1,6 +1,6 @@
 //! `tally token recipient` with real keys from `gpg`.
 
-#[path = "../../../../libs/openpgp/tests/keyring/home.rs"]
+#[path = "../../../../node/openpgp/tests/keyring/home.rs"]
 mod keyring;
 
 use crate::world::{RunResult, Stub, TestEnv};

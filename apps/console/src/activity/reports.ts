@@ -7,7 +7,7 @@ import { schemeName } from "../keys/words.js";
 import { card, columns, hint, loading, stats } from "../ui.js";
 import { assetName, count, money, reasonWords, stateName } from "./words.js";
 
-/** `Table` of libs/search-index/src/report.rs. */
+/** `Table` of support/search-index/src/report.rs. */
 interface Table {
   id: string;
   title: string;

@@ -1,5 +1,5 @@
-// Reads the file that carries a ceremony's record to the console (libs/ceremony/src/carried.rs).
-// The record types are those of libs/ceremony/src/record.rs.
+// Reads the file that carries a ceremony's record to the console (support/ceremony/src/carried.rs).
+// The record types are those of support/ceremony/src/record.rs.
 
 import { type Bytes, contentDigest, fromBase64, sha256, toBase64, toHex, utf8 } from "../bytes.js";
 import { t } from "../i18n.js";
@@ -91,7 +91,7 @@ export interface OpenedFile {
 
 const FORMAT = "tally-signing-file-1";
 
-/** `SIGNING_FILE_MAX_BYTES` in libs/ceremony/src/carried.rs. */
+/** `SIGNING_FILE_MAX_BYTES` in support/ceremony/src/carried.rs. */
 const FILE_MAX_BYTES = 3 * 1024 * 1024;
 
 /** The only payload types that this page signs. A file cannot obtain an approval, a login or a bundle's signature. */

@@ -61,7 +61,7 @@ export interface Machine {
   sinks: Sink[];
 }
 
-/** A follower that is silent for this long has stopped (`SILENT_MAX` in libs/store-replica/src/status.rs). */
+/** A follower that is silent for this long has stopped (`SILENT_MAX` in node/store-replica/src/status.rs). */
 const FOLLOWER_SILENCE_MS = 10_000;
 
 /** The number of a recovery key ID's hex digits that are shown. The button copies all of them. */

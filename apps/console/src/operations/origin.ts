@@ -27,7 +27,7 @@ export interface FrozenScope {
   authority: Authority;
 }
 
-/** How the reconciler's notes begin (libs/reconciler/src/freeze.rs). */
+/** How the reconciler's notes begin (tools/reconciler/src/freeze.rs). */
 const RECONCILER_PREFIX = "reconcile: ";
 
 /** The freezes that came from one request. Each node that received it imposed its own, with the same ID. */

@@ -18,7 +18,7 @@ function texts(...names) {
 function everyCodeHasWords() {
   const all = texts("errors", "errors-of-keys", "activity", "activity-actions");
   const firstCells = matches(source("docs/reference/errors.md"), /^\| (`[^|]+)\|/gm).join("");
-  const kinds = matches(source("libs/events/src/kind.rs"), /^ {4}\w+ = "([a-z_.]+)";$/gm);
+  const kinds = matches(source("node/events/src/kind.rs"), /^ {4}\w+ = "([a-z_.]+)";$/gm);
   // The index stores no events of nodes, no reminders, and no permitted uses of KEKs and card tokens.
   const indexed = kinds.filter((kind) => !/^node\.|^bundle\.(expir|renewal)|\.used$/.test(kind));
   const lists = [

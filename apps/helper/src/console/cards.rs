@@ -9,11 +9,11 @@ use super::sessions::ConsoleUser;
 use crate::search::{QueryResult, query};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use tally_activity::{RouteForwards, Scope};
 use tally_channel::inventory::{BackupState, GetDomain, KeyKind, KeyState, KeySummary};
 use tally_domain::{KeyName, NodeName, Reason, Refusal, Tenant};
 use tally_policy::Screen;
 use tally_proto::v1;
+use tally_search_index::{RouteForwards, Scope};
 
 /// The number of token domains per page. Each costs a few reads of the store.
 const PAGE_SIZE: usize = 5;

@@ -12,9 +12,9 @@ use super::sessions::ConsoleUser;
 use crate::search::{QueryResult, query};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use tally_activity::{Outflow, Scope};
 use tally_channel::console::{KnownBundle, ListBundles, ProposalState};
 use tally_policy::Screen;
+use tally_search_index::{Outflow, Scope};
 
 /// The days for which to total the payments.
 #[derive(Deserialize)]

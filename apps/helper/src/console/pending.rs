@@ -11,7 +11,6 @@ use super::sessions::ConsoleUser;
 use super::webauthn::SignedPayloads;
 use crate::search;
 use serde::{Deserialize, Serialize};
-use tally_activity::{Entry, HistoryEvent, PayeeWarnings, Scope};
 use tally_channel::Proto;
 use tally_channel::console::{ForApprover, GetForApprover, RequestName, Submit};
 use tally_domain::approval::APPROVAL_TYPE;
@@ -20,6 +19,7 @@ use tally_domain::passkey::mnemonic;
 use tally_domain::{Approval, Digest, Reason, Refusal, RequestId, Tenant};
 use tally_policy::LimitSummary;
 use tally_proto::v1;
+use tally_search_index::{Entry, HistoryEvent, PayeeWarnings, Scope};
 
 /// Maximum requests in one page of the list. Each is decoded and evaluated for every call.
 const PAGE_MAX: usize = 50;

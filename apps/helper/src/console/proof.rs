@@ -9,10 +9,10 @@ use super::response::{ApiResult, to_base64};
 use super::sessions::ConsoleUser;
 use crate::search;
 use serde::Serialize;
-use tally_activity::{Entry, HistoryEvent, Scope};
 use tally_channel::console::{GetProof, GetSigned, RequestName, Signed, SignedKind};
 use tally_domain::outcome::Progress;
 use tally_domain::{Digest, Reason, RequestId};
+use tally_search_index::{Entry, HistoryEvent, Scope};
 
 /// A request that the user may see.
 pub struct VisibleRequest {

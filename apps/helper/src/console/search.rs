@@ -10,9 +10,9 @@ use crate::search::{QueryResult, query};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tally_activity::{Choices, Entry, Filter, KeyRows, Language, Period, Report, Scope};
 use tally_channel::search::GetCheckpoint;
 use tally_domain::{Refusal, UnixMillis};
+use tally_search_index::{Choices, Entry, Filter, KeyRows, Language, Period, Report, Scope};
 
 /// The number of requests per page, and of payments shown per request.
 const PAGE_SIZE: u32 = 50;

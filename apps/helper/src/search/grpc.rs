@@ -3,11 +3,11 @@
 use super::{QueryResult, Search, query};
 use crate::clock::now;
 use std::sync::Arc;
-use tally_activity::{Entry, Filter, KeyRows, Language, Payment, Period, Scope, Table};
 use tally_channel::search::{DescribeRequests, ExportRequests, Found, GetReport, SearchRequests, Tenants};
 use tally_channel::{Handlers, Proto};
 use tally_domain::{Refusal, RequestId, UnixMillis};
 use tally_proto::v1;
+use tally_search_index::{Entry, Filter, KeyRows, Language, Payment, Period, Scope, Table};
 
 /// Maximum number of payments shown per request in a list. An export includes all of them.
 const PAYMENTS_LISTED: u32 = 10;

@@ -23,7 +23,7 @@ use std::time::Duration;
 use tally_channel::telemetry::RelayTo;
 use tally_net::relay::relay;
 use tally_ports::hsm::Hsm;
-use tally_replica::{Follower, Replica, ReplicaError};
+use tally_store_replica::{Follower, Replica, ReplicaError};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;

@@ -17,10 +17,10 @@ use crate::node::Node;
 use anyhow::{Context as _, ensure};
 use std::path::Path;
 use std::sync::Arc;
+use tally_backup_dir::BackupDir;
+use tally_backup_format::{Grant, KEY_FILE_MAX_BYTES, KeyBits, Label, PrivateKey};
 use tally_domain::{Digest, KeyName};
-use tally_medium::BackupDir;
 use tally_ports::hsm::{Hsm, SealingKeyId};
-use tally_recovery::{Grant, KEY_FILE_MAX_BYTES, KeyBits, Label, PrivateKey};
 
 /// The file in the data directory that holds the restore request's private key, encrypted by the HSM.
 const REQUEST_FILE: &str = "restore-request.sealed";
@@ -65,8 +65,8 @@ pub async fn request_restore(config: &Config, out: &Path) -> anyhow::Result<Dige
         BackupDir::at(&config.data_dir).put(REQUEST_FILE, &sealed)?;
     }
     let key = request_key(config, &*hsm).await?;
-    if !tally_medium::read_key(out).is_ok_and(|existing| existing == *key.public()) {
-        tally_medium::write_new(out, key.public().to_pem().as_bytes())?;
+    if !tally_backup_dir::read_key(out).is_ok_and(|existing| existing == *key.public()) {
+        tally_backup_dir::write_new(out, key.public().to_pem().as_bytes())?;
     }
     Ok(key.public().id())
 }
@@ -86,7 +86,7 @@ pub async fn restore(
     let backup_dir = BackupDir::at(
         from.context("the configuration has no [recovery] section: name the backup directory with --restore-from")?,
     );
-    let (grant, names) = (tally_medium::read_backup(grant)?, backup_dir.list()?);
+    let (grant, names) = (tally_backup_dir::read_backup(grant)?, backup_dir.list()?);
     let Label { cluster, node: grant_node, .. } = &grant.label;
     ensure!(
         (cluster, grant_node) == (&config.cluster, &config.name),
@@ -172,7 +172,8 @@ pub async fn accept_loss(config: Config, dry_run: bool) -> anyhow::Result<Vec<St
 
 async fn request_key(config: &Config, hsm: &dyn Hsm) -> anyhow::Result<PrivateKey> {
     let path = config.data_dir.join(REQUEST_FILE);
-    let decrypted = hsm.unseal(SEALING_KEY, REQUEST_FILE.into(), tally_medium::read(&path, KEY_FILE_MAX_BYTES)?).await;
+    let decrypted =
+        hsm.unseal(SEALING_KEY, REQUEST_FILE.into(), tally_backup_dir::read(&path, KEY_FILE_MAX_BYTES)?).await;
     let advice =
         || format!("the HSM cannot decrypt {}; remove that file and create a new restore request", path.display());
     Ok(PrivateKey::from_pkcs8(&decrypted.with_context(advice)?)?)

@@ -35,7 +35,7 @@ use futures_util::stream::select_all;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_ports::store::WriteBatch;
-use tally_replica::{Ownership, ReplicaError};
+use tally_store_replica::{Ownership, ReplicaError};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tonic::body::Body;

@@ -10,10 +10,10 @@ use anyhow::Context as _;
 use std::sync::Arc;
 use tally_outbound::OutboundTls;
 use tally_ports::hsm::{Hsm, SealingKeyId};
-use tally_replica::{
+use tally_store::{Options, SqliteStore};
+use tally_store_replica::{
     Database, Durability, Follower, JournalKey, Ownership, Replica, ReplicaError, SNAPSHOT_AFTER_BYTES, Settings,
 };
-use tally_store::{Options, SqliteStore};
 
 /// The ID of the sealing key in the HSM that encrypts the journal key. The sealing keys of shares use hashes as IDs, so
 /// they cannot collide with it.

@@ -9,8 +9,8 @@ use serde_json::json;
 use std::fmt::Write as _;
 use std::sync::Arc;
 use tally_domain::Digest;
-use tally_replica::{MoveProof, Replica};
 use tally_store::SqliteStore;
+use tally_store_replica::{MoveProof, Replica};
 
 /// The destination of a move.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -42,14 +42,15 @@ pub async fn move_store(config: &Config, to: Destination, dry_run: bool) -> anyh
     let check = move |copy: &SqliteStore| log_check::verify_all(copy, &check_config, &identity);
     let proof = match to {
         Destination::Postgres => {
-            let settings = run_blocking(move || tally_replica::check_move_in(&settings).map(|()| settings)).await??;
+            let settings =
+                run_blocking(move || tally_store_replica::check_move_in(&settings).map(|()| settings)).await??;
             super::first_start::check(config)?;
             if dry_run {
                 return Ok(MoveReport { to, dry_run, proof: None });
             }
             let (store, key) = (store::open_file(config)?, store::new_journal_key(&settings, &*hsm).await?);
             tracing::info!("copying the store to the database and reading it back");
-            Some(run_blocking(move || tally_replica::move_in(&Replica { settings, store, key }, check)).await??)
+            Some(run_blocking(move || tally_store_replica::move_in(&Replica { settings, store, key }, check)).await??)
         }
         Destination::Sqlite => {
             ensure!(
@@ -58,7 +59,7 @@ pub async fn move_store(config: &Config, to: Destination, dry_run: bool) -> anyh
             );
             let replica: Arc<Replica> = store::replica(settings, store::open_file(config)?, &*hsm).await?;
             tracing::info!("waiting for the lease, then rebuilding the store from the database");
-            run_blocking(move || tally_replica::move_out(&replica, dry_run, check)).await??
+            run_blocking(move || tally_store_replica::move_out(&replica, dry_run, check)).await??
         }
     };
     Ok(MoveReport { to, dry_run, proof })

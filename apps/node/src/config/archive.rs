@@ -6,8 +6,8 @@ use serde::Deserialize;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use tally_archive::BLOCK_ENTRIES;
+use tally_backup_format::{KeyBits, RecoveryKey};
 use tally_domain::time::parse_duration;
-use tally_recovery::{KeyBits, RecoveryKey};
 
 /// The default and largest segment. It is about 9 MB for ordinary signatures, and 1 GiB for payment files.
 pub const SEGMENT_ENTRIES: u64 = 16_384;
@@ -162,7 +162,7 @@ impl Archive {
     /// When a file is not a recovery key, or a key is too short for production.
     pub fn read_recipients(&self, mode: Mode) -> anyhow::Result<Vec<RecoveryKey>> {
         let read = |path: &PathBuf| {
-            let key = tally_medium::read_key(path).context("[archive] `recipients`")?;
+            let key = tally_backup_dir::read_key(path).context("[archive] `recipients`")?;
             let (bits, needed) = (key.bits(), KeyBits::Production as usize);
             ensure!(
                 mode == Mode::Development || bits >= needed,

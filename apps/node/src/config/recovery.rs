@@ -5,7 +5,7 @@ use anyhow::{Context as _, ensure};
 use serde::Deserialize;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
-use tally_recovery::{KeyBits, RecoveryKey};
+use tally_backup_format::{KeyBits, RecoveryKey};
 
 /// The node's recovery key and backup directory.
 #[derive(Debug, Clone, Deserialize)]
@@ -25,7 +25,7 @@ impl Recovery {
     /// # Errors
     /// When the file is not a valid recovery key, or the key is too short for production.
     pub fn read_key(&self, mode: Mode) -> anyhow::Result<RecoveryKey> {
-        let key = tally_medium::read_key(&self.key).context("[recovery] `key`")?;
+        let key = tally_backup_dir::read_key(&self.key).context("[recovery] `key`")?;
         let (bits, needed) = (key.bits(), KeyBits::Production as usize);
         ensure!(
             mode == Mode::Development || bits >= needed,

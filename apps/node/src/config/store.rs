@@ -9,7 +9,7 @@ use std::num::NonZeroU8;
 use std::path::PathBuf;
 use std::time::Duration;
 use tally_domain::time::parse_duration;
-use tally_replica::{DEFAULT_LEASE, LEASE_RANGE, SynchronousCommit};
+use tally_store_replica::{DEFAULT_LEASE, LEASE_RANGE, SynchronousCommit};
 
 /// The database that a node's replicas share.
 #[derive(Debug, Clone, Deserialize)]

@@ -149,7 +149,7 @@ fn every_key_of_every_release_is_read_and_has_the_default_that_it_had() {
                     [[sink]]\nname = \"s\"\nkind = \"slack\"\nurl_file = \"u\"\ntenants = [\"*\"]";
     let minimal = load("", sections).unwrap();
     let (store, sink) = (minimal.store.unwrap(), &minimal.sinks[0]);
-    assert!(store.synchronous_standby && store.synchronous_commit == tally_replica::SynchronousCommit::On);
+    assert!(store.synchronous_standby && store.synchronous_commit == tally_store_replica::SynchronousCommit::On);
     assert!(!sink.details && !sink.only_direct_requests && sink.allow.is_empty() && sink.since.is_none());
 }
 

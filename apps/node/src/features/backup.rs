@@ -20,11 +20,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tally_audit::EventBody;
+use tally_backup_format::{Backup, BackupKind, Draft, share};
 use tally_domain::key::{KeyRecord, KeyState};
 use tally_domain::{Reason, Refusal};
 use tally_mpc::{BareShare, on_wiped_stack};
 use tally_ports::store::WriteBatch;
-use tally_recovery::{Backup, BackupKind, Draft, share};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 

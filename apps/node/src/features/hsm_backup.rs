@@ -22,12 +22,12 @@ use crate::state::{Core, extends, old_state};
 use state::HsmBackups;
 use std::sync::Arc;
 use std::time::Duration;
+use tally_backup_format::hsm_backup::Machine;
 use tally_domain::{KeyName, Reason, Refusal};
 use tally_ports::hsm::KekId;
 use tally_ports::store::hsm_backup::BackupWrite;
 use tally_ports::store::tokens::Vault;
 use tally_ports::store::{Write, WriteBatch};
-use tally_recovery::hsm_backup::Machine;
 
 /// How long a request waits for its backup, which takes three small files. This is below the ten-second timeout of a
 /// tokenization call.

@@ -7,7 +7,7 @@ use crate::net::caller::{Caller, CertificateName};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use http::{HeaderValue, Request};
 use tally_domain::NodeName;
-use tally_replica::JournalKey;
+use tally_store_replica::JournalKey;
 
 /// The header that carries the caller's encrypted identity.
 pub const HEADER: &str = "tally-caller";

@@ -18,7 +18,7 @@ use tally_domain::roster::{Roster, RosterNode};
 use tally_ports::store::WriteBatch;
 use tally_proto::v1;
 use tally_proto::v1::replica_service_client::ReplicaServiceClient;
-use tally_replica::JournalKey;
+use tally_store_replica::JournalKey;
 use tokio::sync::{mpsc, oneshot};
 use tonic::body::Body;
 use tonic::transport::Channel;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use tally_domain::health::Finding;
 use tally_domain::{Reason, Refusal};
-use tally_replica::{JournalKey, Ownership};
+use tally_store_replica::{JournalKey, Ownership};
 
 /// This process's role.
 pub enum Replication {

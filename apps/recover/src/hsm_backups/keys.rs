@@ -13,10 +13,10 @@ use aws_lc_rs::signature::{
     RSA_PSS_SHA256, RsaKeyPair,
 };
 use std::collections::BTreeMap;
+use tally_backup_format::hsm_backup::{KeyFile, Reader};
 use tally_domain::token::{CardToken, DataKeyNumber, TokenDomain};
 use tally_domain::{Digest, ExactHsmScheme, ExactPublicKey, HsmScheme, Material, SecretBytes};
 use tally_ports::store::hsm_backup::{CardImage, DomainImage};
-use tally_recovery::hsm_backup::{KeyFile, Reader};
 use tally_tokenization::DomainSpec;
 use tally_tokenization::bind::{data_key_aad, index_input, row_aad};
 use tally_tokenization::card::CardRecord;

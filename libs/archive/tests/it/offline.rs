@@ -8,7 +8,7 @@ use tally_archive::Archive;
 use tally_archive::testing::Log;
 use tally_archive_tools::export::{ExportError, LogExport};
 use tally_archive_tools::offline::{Extraction, LockedArchive, OfflineArchive, Problem};
-use tally_recovery::{KeyBits, PrivateKey};
+use tally_backup_format::{KeyBits, PrivateKey};
 use tempfile::{TempDir, tempdir};
 
 /// The recipient is added last, so these tests also show that a new auditor can read earlier segments.

@@ -1,10 +1,10 @@
 //! Tests backup manifests and the files that they authenticate.
 
 use super::*;
+use tally_backup_format::hsm_backup::{Machine, Manifest, Reader};
 use tally_domain::Incarnation;
 use tally_domain::boot::{BootCert, PAYLOAD_TYPE};
 use tally_domain::dsse::SigningKey;
-use tally_recovery::hsm_backup::{Machine, Manifest, Reader};
 
 fn identity(seed: u8) -> SigningKey {
     SigningKey::ed25519(&[seed; 32])

@@ -1,11 +1,11 @@
 //! The files of an import, the confirmation of one-time keys, and the encryption of shares.
 
 use super::{KEYS, rng};
+use tally_backup_format::RecoveryError;
+use tally_backup_format::import::{open, seal};
 use tally_domain::dsse::{Envelope, SigningKey};
 use tally_domain::key::import::*;
 use tally_domain::{Digest, KeySpec, NodeName, Purpose, Scheme, SecretBytes, Threshold, UnixMillis};
-use tally_recovery::RecoveryError;
-use tally_recovery::import::{open, seal};
 
 fn node(i: usize) -> NodeName {
     format!("node-{}", i + 1).parse().unwrap()

@@ -7,9 +7,9 @@ mod import;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use std::sync::LazyLock;
+use tally_backup_format::RecoveryError::*;
+use tally_backup_format::*;
 use tally_domain::{Digest, SecretBytes, UnixMillis};
-use tally_recovery::RecoveryError::*;
-use tally_recovery::*;
 
 static KEYS: LazyLock<[PrivateKey; 2]> =
     LazyLock::new(|| [(); 2].map(|()| PrivateKey::generate(KeyBits::Development).unwrap()));

@@ -3,7 +3,7 @@
 use crate::*;
 use tally_domain::{KeyName, RequestId, UnixMillis};
 use tally_ports::store::Write;
-use tally_replica::CopyState;
+use tally_store_replica::CopyState;
 
 const A_DAY_PASSES: &str = "UPDATE tally_snapshot SET made = made - interval '25 hours'";
 

@@ -1,7 +1,7 @@
 //! Tests replicas across failovers of the PostgreSQL database.
 
 use crate::*;
-use tally_replica::LeaseLoss;
+use tally_store_replica::LeaseLoss;
 
 #[test]
 fn commits_missing_on_a_promoted_standby_are_restored_from_the_longest_copy() {

@@ -2,9 +2,9 @@
 
 use crate::*;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
-use tally_replica::testing::Relay;
-use tally_replica::{LeaseLoss, move_out};
 use tally_store::replica::{Entry, Journal, Position, ReplicationStatus, SCHEMA, Term};
+use tally_store_replica::testing::Relay;
+use tally_store_replica::{LeaseLoss, move_out};
 
 #[test]
 fn repeated_disconnects_during_append_lose_and_duplicate_nothing() {

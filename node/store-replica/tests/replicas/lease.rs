@@ -1,7 +1,7 @@
 //! Tests replicas with different leases, and the report of stopped replicas.
 
 use crate::*;
-use tally_replica::LeaseLoss;
+use tally_store_replica::LeaseLoss;
 
 #[test]
 fn only_the_owners_lease_counts_and_digests_do_not_renew_it() {

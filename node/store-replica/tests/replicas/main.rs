@@ -13,11 +13,13 @@ use std::time::{Duration, Instant};
 use tally_domain::SecretBytes;
 use tally_domain::health::FindingKind;
 use tally_ports::store::{Store as _, StoreError, WriteBatch};
-use tally_replica::testing::free_port;
-use tally_replica::testing::{Postgres, url};
-use tally_replica::{Database, Durability, Follower, FollowerState, JournalKey, Ownership, Replica, ReplicaError};
-use tally_replica::{PollOutcome, SNAPSHOT_AFTER_BYTES, Settings, SynchronousCommit, move_in};
 use tally_store::{Options, SqliteStore};
+use tally_store_replica::testing::free_port;
+use tally_store_replica::testing::{Postgres, url};
+use tally_store_replica::{
+    Database, Durability, Follower, FollowerState, JournalKey, Ownership, Replica, ReplicaError,
+};
+use tally_store_replica::{PollOutcome, SNAPSHOT_AFTER_BYTES, Settings, SynchronousCommit, move_in};
 use tempfile::TempDir;
 
 const DB: &str = "postgres";

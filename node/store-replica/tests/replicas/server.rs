@@ -1,7 +1,7 @@
 //! Tests which PostgreSQL server configurations are accepted.
 
 use crate::*;
-use tally_replica::DurabilityRisk;
+use tally_store_replica::DurabilityRisk;
 
 #[test]
 fn non_durable_server_is_rejected_and_later_loss_of_durability_is_reported() {

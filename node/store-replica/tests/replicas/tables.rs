@@ -1,7 +1,7 @@
 //! Tests the owner's row while an old database snapshot keeps all its versions.
 
 use crate::*;
-use tally_replica::Status;
+use tally_store_replica::Status;
 
 /// Leaves 25,000 versions of the row on more than 1,000 pages, like that many appends.
 const CHURN: &str = "DO $$ DECLARE place tid := (SELECT ctid FROM tally_owner); BEGIN

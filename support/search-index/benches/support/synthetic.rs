@@ -1,10 +1,10 @@
 //! Synthetic requests for measurements: payments on three chains with 1,000 keys, and a few requests of other kinds.
 
 use serde_json::{Value, json};
-use tally_activity::IndexEvent;
 use tally_domain::{Digest, UnixMillis};
 use tally_events::{Kind, RequestDetails, RequestKind};
 use tally_policy::{Payout, SideEffects};
+use tally_search_index::IndexEvent;
 
 pub const DAY_MS: u64 = 86_400_000;
 

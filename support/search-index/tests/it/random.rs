@@ -3,9 +3,9 @@
 use super::{DAY_MS, VENDOR, console_user, payout};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use tally_activity::{Index, IndexEvent, KeyRows, Language, LogRoot, Period, Report, Scope};
 use tally_domain::{Digest, RequestId, UnixMillis};
 use tally_events::{Kind, RequestDetails};
+use tally_search_index::{Index, IndexEvent, KeyRows, Language, LogRoot, Period, Report, Scope};
 
 const DAYS: u64 = 5;
 

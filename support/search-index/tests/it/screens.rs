@@ -2,10 +2,10 @@
 
 use super::{DAY_MS, VENDOR, console_user, found, payout, user_access};
 use serde_json::{Value, json};
-use tally_activity::{Entry, Filter, Index, IndexEvent, KeyRows, Language, LogRoot, Period, Scope};
 use tally_domain::{Digest, RequestId, UnixMillis};
 use tally_events::{Kind, RequestDetails, RequestKind};
 use tally_policy::{Payout, SideEffects};
+use tally_search_index::{Entry, Filter, Index, IndexEvent, KeyRows, Language, LogRoot, Period, Scope};
 
 const BASE: &str = "eip155:8453";
 const HOT: [&str; 2] = ["acme", "hot"];

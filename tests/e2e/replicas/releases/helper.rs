@@ -14,7 +14,7 @@ use crate::releases::restart_with;
 use std::fs;
 use std::path::Path;
 use tally_domain::RequestId;
-use tally_replica::testing::{Postgres, url};
+use tally_store_replica::testing::{Postgres, url};
 
 /// The HTTP ports of one `tallyd`.
 struct Pages {

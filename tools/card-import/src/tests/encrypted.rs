@@ -1,6 +1,6 @@
 //! Files that `gpg` has encrypted, and files that change between the passes.
 
-#[path = "../../../openpgp/tests/keyring/home.rs"]
+#[path = "../../../../node/openpgp/tests/keyring/home.rs"]
 mod keyring;
 
 use super::*;

@@ -4,6 +4,7 @@ use anyhow::{Context as _, ensure};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::path::Path;
+use tally_backup_format::{BackupKind, KEY_FILE_MAX_BYTES, RecoveryKey, share};
 use tally_ceremony::Run;
 use tally_ceremony::record::{HexBytes, HexDigest, Opening, Outcome};
 use tally_ceremony::run::Task;
@@ -11,7 +12,6 @@ use tally_cli_support::input;
 use tally_cli_support::output::UsageError;
 use tally_domain::key::import::{FILE_MAX_BYTES, ImportRequest, ImportTarget, SplitFile};
 use tally_domain::{ClusterId, Digest, NodeName, UnixMillis};
-use tally_recovery::{BackupKind, KEY_FILE_MAX_BYTES, RecoveryKey, share};
 
 /// The maximum size of a program. A debug build has about a tenth of this.
 const PROGRAM_MAX_BYTES: u64 = 1 << 31;

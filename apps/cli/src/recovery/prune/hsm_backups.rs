@@ -6,11 +6,11 @@
 //! complete if all of its files are present. A label is the unencrypted header of a file.
 
 use std::collections::{BTreeMap, BTreeSet};
+use tally_backup_dir::BackupDir;
+use tally_backup_format::hsm_backup::{self, Machine, Manifest};
+use tally_backup_format::{Backup, BackupKind, Label};
 use tally_client::{BackupsInfo, Client};
 use tally_domain::{Digest, KeyName, UnixMillis};
-use tally_medium::BackupDir;
-use tally_recovery::hsm_backup::{self, Machine, Manifest};
-use tally_recovery::{Backup, BackupKind, Label};
 
 /// The maximum number of scans of a changing directory. A home node that is tokenizing cards replaces files every
 /// second. Later scans read only new files, so one of the first few sees a complete backup.

@@ -1,4 +1,4 @@
-// The messages about a draft's review, test cases and split (policy/tools).
+// The messages about a draft's review, test cases and split (support/policy-tools).
 
 import type { Translations } from "../../coded/translate.js";
 

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
-use tally_replica::{CopyState, Follower, FollowerState, Ownership, PollOutcome, ReplicaError};
 use tally_store::replica::Term;
+use tally_store_replica::{CopyState, Follower, FollowerState, Ownership, PollOutcome, ReplicaError};
 use tokio::sync::{oneshot, watch};
 
 /// The pause between rounds when no read is waiting. It barely delays a takeover, and lets journal entries arrive in

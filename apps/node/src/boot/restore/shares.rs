@@ -11,6 +11,7 @@ use anyhow::{Context as _, bail, ensure};
 use prost::Message as _;
 use std::collections::BTreeMap;
 use tally_audit::EventBody;
+use tally_backup_format::{BackupKind, Decryptor as _, RecoveryError, share};
 use tally_domain::key::end::RetirementCertificate;
 use tally_domain::key::epoch::EpochCertificate;
 use tally_domain::key::{KeyCertificate, KeyRecord, KeyState};
@@ -18,7 +19,6 @@ use tally_domain::{DerivationPath, KeyName};
 use tally_mpc::BareShare;
 use tally_ports::hsm::SealingKeyId;
 use tally_ports::store::{EpochWrite, Write, WriteBatch};
-use tally_recovery::{BackupKind, Decryptor as _, RecoveryError, share};
 
 /// The backup files for one key name, with their key records.
 type Files<'a> = [(&'a StoredBackup, &'a KeyRecord)];

@@ -8,8 +8,8 @@ use anyhow::Context as _;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
+use tally_backup_format::RecoveryKey;
 use tally_domain::Digest;
-use tally_recovery::RecoveryKey;
 
 /// The file in the data directory that holds the ID of the node's last recovery key that was a recipient.
 const FILE: &str = "archive-recovery-key";
@@ -66,7 +66,7 @@ fn keys_in(dir: &Path) -> anyhow::Result<Vec<RecoveryKey>> {
     for entry in std::fs::read_dir(dir)? {
         let path = entry?.path();
         if path.extension().is_some_and(|extension| extension == "pem") {
-            let key = tally_medium::read_key(&path).ok();
+            let key = tally_backup_dir::read_key(&path).ok();
             keys.extend(key.filter(|key| path.ends_with(RecoveryKey::file_name(key.id()))));
         }
     }

@@ -127,6 +127,6 @@ pub(super) fn write_recipients(ctx: &ArchiveContext, archive: &Archive) -> anyho
     for recipient in &recipients {
         archive.add_recipient(recipient)?;
     }
-    ctx.status.lock().recipients = recipients.iter().map(tally_recovery::RecoveryKey::id).collect();
+    ctx.status.lock().recipients = recipients.iter().map(tally_backup_format::RecoveryKey::id).collect();
     Ok(())
 }

@@ -3,9 +3,9 @@
 use super::state::BackupItemState;
 use super::{BackupContext, peers, status};
 use crate::clock::now;
+use tally_backup_format::drill::{Outcome, Receipt};
 use tally_domain::health::{Finding, FindingKind};
 use tally_domain::{NodeName, UnixMillis};
-use tally_recovery::drill::{Outcome, Receipt};
 
 const HOUR_MS: u64 = 60 * 60 * 1_000;
 

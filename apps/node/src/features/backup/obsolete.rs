@@ -9,11 +9,11 @@ use super::peers::holders_lacking_backup;
 use crate::features::backup::BackupContext;
 use crate::features::backup::state::{BackupCoverage, ObsoleteBackup, StoredBackup};
 use std::collections::HashSet;
+use tally_backup_format::{BackupKind, share};
 use tally_domain::Digest;
 use tally_domain::key::end::RetirementState;
 use tally_domain::key::{KeyRecord, KeyState};
 use tally_ports::store::EpochState;
-use tally_recovery::{BackupKind, share};
 
 /// The obsolete share backups in this node's backup directory.
 pub(super) fn shares(ctx: &BackupContext) -> Vec<ObsoleteBackup> {

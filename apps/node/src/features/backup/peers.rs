@@ -4,10 +4,10 @@ use super::has_backup;
 use crate::features::backup::BackupContext;
 use crate::features::backup::state::{BackupCoverage, PeerBackups};
 use crate::state::keys::KeyEntry;
+use tally_backup_format::BackupKind;
 use tally_domain::key::KeyRecord;
 use tally_domain::{Digest, NodeName};
 use tally_proto::v1;
-use tally_recovery::BackupKind;
 
 /// Returns whether this node has backed up its share of the key, and the key's quorum certificate.
 fn local_coverage(ctx: &BackupContext, record: &KeyRecord) -> BackupCoverage {

@@ -9,10 +9,10 @@ use crate::features::backup::state::{BackupTarget, StoredBackup};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
+use tally_backup_dir::{BackupDir, FileStamp};
+use tally_backup_format::drill::{Outcome, RECEIPT_FILE, Receipt};
+use tally_backup_format::{BackupKind, RecoveryKey};
 use tally_domain::key::KeyRecord;
-use tally_medium::{BackupDir, FileStamp};
-use tally_recovery::drill::{Outcome, RECEIPT_FILE, Receipt};
-use tally_recovery::{BackupKind, RecoveryKey};
 
 /// How often apparently unchanged files are reread. Bit rot changes neither length nor modification time, and takes
 /// months.

@@ -4,11 +4,11 @@ use crate::config::Config;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use tally_backup_dir::{BackupDir, FileStamp};
+use tally_backup_format::drill::Receipt;
+use tally_backup_format::{Backup, BackupKind, Label, RecoveryKey, share};
 use tally_domain::key::KeyRecord;
 use tally_domain::{Digest, KeyName, NodeName, UnixMillis};
-use tally_medium::{BackupDir, FileStamp};
-use tally_recovery::drill::Receipt;
-use tally_recovery::{Backup, BackupKind, Label, RecoveryKey, share};
 
 /// The destination and encryption key for backups, from the `[recovery]` section of the configuration.
 pub struct BackupTarget {

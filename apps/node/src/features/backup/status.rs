@@ -4,10 +4,10 @@ use super::{obsolete, peers};
 use crate::clock::now;
 use crate::features::backup::BackupContext;
 use crate::features::backup::state::{BackupCoverage, BackupItem, BackupItemState, ObsoleteBackup};
+use tally_backup_format::{BackupKind, share};
 use tally_domain::KeyName;
 use tally_domain::key::{KeyRecord, KeyState};
 use tally_proto::v1;
-use tally_recovery::{BackupKind, share};
 
 /// Maximum entries per list in one response. Operators look at the first ones, and the message size is limited.
 const LISTED_MAX: usize = 200;

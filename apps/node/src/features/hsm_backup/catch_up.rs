@@ -6,12 +6,12 @@ use crate::state::disk::{commit, restore_notes};
 use crate::state::restore_fence;
 use anyhow::{bail, ensure};
 use std::hash::{BuildHasher as _, RandomState};
+use tally_backup_format::hsm_backup::{KeyFile, Reader};
 use tally_domain::token::{DomainState, StoredState, TokenDomain};
 use tally_domain::{DomainName, HsmKeyRecord, KekState, Reason, Refusal};
 use tally_ports::hsm::HomeKey;
 use tally_ports::store::WriteBatch;
 use tally_ports::store::hsm_backup::{BackupWrite, PAGE_ROWS};
-use tally_recovery::hsm_backup::{KeyFile, Reader};
 
 /// The `state` of a deleted card or domain in a backup.
 const DELETED: u32 = 3;

@@ -12,9 +12,9 @@ use anyhow::{bail, ensure};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tally_medium::BackupDir;
-use tally_recovery::BackupKind;
-use tally_recovery::hsm_backup::Manifest;
+use tally_backup_dir::BackupDir;
+use tally_backup_format::BackupKind;
+use tally_backup_format::hsm_backup::Manifest;
 
 /// How long a hung backup directory may delay the start. The comparison reads one small file for each key.
 const STARTUP_WAIT_MAX: Duration = Duration::from_secs(5);

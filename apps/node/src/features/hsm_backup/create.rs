@@ -8,10 +8,10 @@
 
 use super::{check_backup_dir, record};
 use crate::features::hsm_backup::HsmBackupContext;
+use tally_backup_format::RecoveryKey;
 use tally_domain::{ExactHsmScheme, PublicKey, Reason, Refusal};
 use tally_ports::hsm::{GeneratedKek, HomeKey, HsmError, KekId, ObjectId, RecoverableKey, VaultKey};
 use tally_ports::store::hsm_backup::{BackupWrite, KeyCopy};
-use tally_recovery::RecoveryKey;
 
 type CreateResult<T> = Result<Result<T, HsmError>, Refusal>;
 

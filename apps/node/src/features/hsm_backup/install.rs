@@ -2,11 +2,11 @@
 
 use super::HsmBackupContext;
 use anyhow::{Context as _, ensure};
+use tally_backup_format::Decryptor;
+use tally_backup_format::hsm_backup::KeyFile;
 use tally_domain::{Digest, SecretBytes};
 use tally_ports::hsm::{HomeKey, KekId, KeyCheckValue};
 use tally_ports::store::hsm_backup::{KeyCopy, KeyImage, VersionImage};
-use tally_recovery::Decryptor;
-use tally_recovery::hsm_backup::KeyFile;
 
 /// Test message, signed with a restored key. No client message has this prefix.
 const PROBE: &[u8] = b"tally/v1/backup-probe";

@@ -10,10 +10,10 @@ use crate::state::hsm_keys::HsmKeyEntry;
 use crate::state::old_state::{self, StoreAge};
 use anyhow::Context as _;
 use std::collections::BTreeSet;
+use tally_backup_dir::BackupDir;
+use tally_backup_format::RecoveryKey;
+use tally_backup_format::hsm_backup::keys_without_backup;
 use tally_domain::{KeyName, Material, Refusal};
-use tally_medium::BackupDir;
-use tally_recovery::RecoveryKey;
-use tally_recovery::hsm_backup::keys_without_backup;
 
 /// The active keys and token domains that the cluster records for this node, and that this machine lacks.
 pub(super) fn absent_keys(ctx: &HsmBackupContext) -> Result<BTreeSet<KeyName>, Refusal> {

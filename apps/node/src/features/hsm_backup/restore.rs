@@ -17,13 +17,13 @@ use anyhow::{Context as _, anyhow, bail, ensure};
 use prost::Message as _;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use tally_audit::event::{EventBody, HsmKeyRestored};
+use tally_backup_dir::BackupDir;
+use tally_backup_format::hsm_backup::{self, KeyFile, Machine, Manifest, Reader};
+use tally_backup_format::{BackupKind, Decryptor, RecoveryError};
 use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::{Digest, HsmKeyRecord, KeyName, UnixMillis};
-use tally_medium::BackupDir;
 use tally_ports::store::hsm_backup::{BackupWrite, SavedFile, VersionImage};
 use tally_ports::store::{HsmKeyRow, StateSyncWrite, Write, WriteBatch};
-use tally_recovery::hsm_backup::{self, KeyFile, Machine, Manifest, Reader};
-use tally_recovery::{BackupKind, Decryptor, RecoveryError};
 
 /// Pages between two progress messages: a few seconds of work.
 const PROGRESS_PAGES: usize = 100;

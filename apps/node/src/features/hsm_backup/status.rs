@@ -9,12 +9,12 @@ use super::writer::BackupWriter;
 use crate::features::backup::state::{BackupItem, BackupItemState, ObsoleteBackup, StoredBackup};
 use std::collections::HashSet;
 use std::time::Duration;
+use tally_backup_format::drill::Outcome;
+use tally_backup_format::hsm_backup::{backup_kind, is_hsm_backup};
+use tally_backup_format::{BackupKind, RecoveryError};
 use tally_domain::KekNumber;
 use tally_domain::token::{DomainState, TokenDomain};
 use tally_domain::{DomainName, HsmKeyRecord, KeyName};
-use tally_recovery::drill::Outcome;
-use tally_recovery::hsm_backup::{backup_kind, is_hsm_backup};
-use tally_recovery::{BackupKind, RecoveryError};
 
 /// The lag from which a key counts as not backed up: it spans many runs of the backup task, so that a burst of writes
 /// raises no alarm.

@@ -20,10 +20,10 @@ use anyhow::{Context as _, ensure};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tally_backup_format::hsm_backup::{self, Machine, Manifest};
+use tally_backup_format::{BackupKind, RecoveryError};
 use tally_domain::{Digest, HsmKeyRecord, KeyName, UnixMillis};
 use tally_ports::store::hsm_backup::{BackupWrite, KeyImage, PageRef, SavedFile, TrackedKey};
-use tally_recovery::hsm_backup::{self, Machine, Manifest};
-use tally_recovery::{BackupKind, RecoveryError};
 
 /// The pause between rounds while files contain outdated rows. Each round cleans one page, and must leave disk
 /// bandwidth for requests.

@@ -2,6 +2,7 @@
 //! becomes durable. They can also simulate a full disk, silence a session, or corrupt a message. Release builds have
 //! none of this.
 
+use tally_backup_format::BackupKind;
 use tally_domain::KekState;
 use tally_ports::store::hsm_backup::BackupWrite;
 use tally_ports::store::tokens::{CursorWrite, KeyWrite, VaultWrite};
@@ -9,7 +10,6 @@ use tally_ports::store::{
     ApprovalWrite, ArchiveWrite, BundleWrite, EpochWrite, FreezeWrite, KekWrite, RetirementWrite, StateSyncWrite,
     StoreError, Write, WriteBatch,
 };
-use tally_recovery::BackupKind;
 
 /// Before or after the write batch is durable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

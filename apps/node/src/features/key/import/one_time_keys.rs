@@ -8,10 +8,10 @@ use crate::features::key::KeyContext;
 use crate::pipeline::request::tenants;
 use parking_lot::Mutex;
 use std::sync::Arc;
+use tally_backup_format::{KeyBits, PrivateKey};
 use tally_domain::key::KeyState;
 use tally_domain::key::import::{ImportParams, ImportTarget, OneTimeKey};
 use tally_domain::{ClientId, ExactReason, KeyName, KeySpec, NodeName, Reason, Refusal, SecretBytes, Tenant};
-use tally_recovery::{KeyBits, PrivateKey};
 use tally_signer::import::{invalid, permitted_target};
 
 /// How long a node keeps an unused key: enough to schedule an offline ceremony and then collect approvals.
@@ -50,7 +50,7 @@ impl OneTimeKeys {
         let id = params.target.position(me).and_then(|position| params.one_time_keys.get(position));
         let pair = self.for_target(&params.target).filter(|pair| Some(&pair.public.id()) == id);
         let pair = pair.ok_or_else(|| Refusal::from(ExactReason::ONE_TIME_KEY_GONE).with("holder", me.as_str()))?;
-        tally_recovery::import::open(params, me, encrypted, &pair.private).map_err(|_| {
+        tally_backup_format::import::open(params, me, encrypted, &pair.private).map_err(|_| {
             invalid("the share was not encrypted for this node and this public data").with("holder", me.as_str())
         })
     }
