@@ -91,7 +91,8 @@ fn module() -> PathBuf {
 
 fn config(dir: &Path) -> Config {
     let serial = std::env::var(SERIAL).unwrap();
-    let (label, env) = ("bench".to_owned(), ("SOFTHSM2_CONF", dir.join("softhsm2.conf")));
+    let label = "bench".to_owned();
+    let env = ("SOFTHSM2_CONF", dir.join("softhsm2.conf"));
     let token = SoftHsmToken { module: module(), label, serial, pin_file: dir.join("pin"), env };
     Config { workers: WORKERS, deadline: DEADLINE, ..token.config().unwrap() }
 }

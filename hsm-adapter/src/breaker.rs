@@ -97,7 +97,8 @@ mod tests {
 
     #[test]
     fn breaker_opens_after_three_consecutive_failures_and_success_resets_the_count() {
-        let (mut breaker, now) = (Breaker::new(), Instant::now());
+        let mut breaker = Breaker::new();
+        let now = Instant::now();
         for _ in 0..5 {
             assert!(!breaker.record_failure(now, 0.0) && !breaker.record_failure(now, 0.0));
             breaker.record_success();
@@ -114,7 +115,8 @@ mod tests {
 
     #[test]
     fn open_breaker_allows_one_probe_at_a_time_with_capped_exponential_backoff() {
-        let (mut breaker, mut now) = (Breaker::new(), Instant::now());
+        let mut breaker = Breaker::new();
+        let mut now = Instant::now();
         (0..FAILURES_MAX)
             .for_each(|_| assert!(breaker.record_failure(now, 1.0) == (breaker.state() == BreakerState::Open)));
         let mut backoff = BACKOFF.initial;

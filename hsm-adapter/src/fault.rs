@@ -69,7 +69,9 @@ impl From<Error> for Fault {
             let error = HsmError::Device { operation: "a PKCS#11 function", code: e.to_string() };
             return Self { class: FaultClass::Unknown, error };
         };
-        let (class, operation, code) = (class(function, rv), function_name(function), code_name(rv));
+        let class = class(function, rv);
+        let operation = function_name(function);
+        let code = code_name(rv);
         let error = match class {
             FaultClass::Auth if rv == RvError::PinLocked => config_error(
                 "the HSM is locked after too many wrong PINs: its security officer must reset the user PIN".into(),

@@ -189,7 +189,9 @@ mod tests {
     #[test]
     fn readers_share_the_gate_and_a_writer_excludes_them_until_it_is_abandoned() {
         let gate = gate();
-        let (one, two, three) = (WorkerId(1), WorkerId(2), WorkerId(3));
+        let one = WorkerId(1);
+        let two = WorkerId(2);
+        let three = WorkerId(3);
         let first = gate.lock_shared(one, soon()).unwrap();
         let second = gate.lock_shared(two, soon()).unwrap();
         assert!(gate.lock_exclusive(three, soon()).is_none());
@@ -209,7 +211,8 @@ mod tests {
 
     #[test]
     fn caller_past_its_deadline_does_not_acquire_the_gate() {
-        let (gate, late) = (gate(), Instant::now());
+        let gate = gate();
+        let late = Instant::now();
         assert!(gate.lock_shared(WorkerId(1), late).is_none());
         assert!(gate.lock_exclusive(WorkerId(1), late).is_none());
         assert!(gate.lock_exclusive(WorkerId(2), soon()).is_some());
@@ -227,7 +230,8 @@ mod tests {
     #[test]
     fn exclusive_access_is_not_granted_while_another_call_hangs() {
         let gate = gate();
-        let (hung_guard, own_guard) = (gate.enter(soon()).unwrap(), gate.enter(soon()).unwrap());
+        let hung_guard = gate.enter(soon()).unwrap();
+        let own_guard = gate.enter(soon()).unwrap();
         gate.abandon(WorkerId(1));
         assert!(own_guard.exclusive(soon()).is_none());
         assert!(gate.enter(soon()).is_some(), "a waiter that timed out must not block others");

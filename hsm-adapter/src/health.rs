@@ -218,12 +218,14 @@ impl Health {
 
     /// Records an HSM failure: an error or a timeout.
     pub fn record_failure(&self, why: String) {
-        let (now, jitter) = (Instant::now(), self.jitter());
+        let now = Instant::now();
+        let jitter = self.jitter();
         let mut state = self.state.lock();
         state.next_check = state.next_check.min(now + RECHECK_DELAY);
         if state.breaker.record_failure(now, jitter) {
             tracing::error!(why, "the HSM is down; retrying in the background");
-            (state.down_reason, state.failed_probes) = (why, 0);
+            state.down_reason = why;
+            state.failed_probes = 0;
         }
     }
 
@@ -245,14 +247,17 @@ impl Health {
 
     /// Records how a check ended: with the state of the PIN, or with a fault.
     pub fn record_check(&self, outcome: &Result<PinState, Fault>) {
-        let (now, jitter) = (Instant::now(), self.jitter());
+        let now = Instant::now();
+        let jitter = self.jitter();
         let mut state = self.state.lock();
         match outcome {
             Ok(pin) => {
                 if *pin != PinState::Good && *pin != state.pin {
                     tracing::warn!(pin = %pin, "the HSM reports a PIN warning");
                 }
-                (state.pin, state.last_success, state.failed_probes) = (*pin, Some(now), 0);
+                state.pin = *pin;
+                state.last_success = Some(now);
+                state.failed_probes = 0;
                 if !matches!(state.breaker, Breaker::Closed { .. }) {
                     tracing::info!("the HSM has recovered");
                     state.breaker.record_probe(true, now, jitter);

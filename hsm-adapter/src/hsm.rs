@@ -84,7 +84,8 @@ impl Pkcs11Hsm {
     }
 
     fn establish(config: Config, op_deadline: &OpDeadline) -> Result<Self, Fault> {
-        let (workers, deadline) = (config.workers, config.deadline);
+        let workers = config.workers;
+        let deadline = config.deadline;
         let (shared, login) = log_in(config, op_deadline)?;
         let mut worker = WorkerSession::new(STARTUP_WORKER, Arc::clone(&shared));
         let (identity, capabilities, pin) = worker.run(op_deadline, |worker, _| {
@@ -224,14 +225,16 @@ impl Hsm for Pkcs11Hsm {
             worker.probe()?;
             pin_state(worker)
         });
-        let (shared, health, work_queue) =
-            (Arc::clone(&self.shared), Arc::clone(&self.health), Arc::clone(self.pool.work_queue()));
+        let shared = Arc::clone(&self.shared);
+        let health = Arc::clone(&self.health);
+        let work_queue = Arc::clone(self.pool.work_queue());
         Box::pin(async move {
             let probe_result = probe_result.await;
             if let Ok(pin) = &probe_result {
                 health.record_check(&Ok(*pin));
             }
-            let (snapshot, token) = (health.snapshot(), shared.token);
+            let snapshot = health.snapshot();
+            let token = shared.token;
             let to_u32 = |n| u32::try_from(n).unwrap_or(u32::MAX);
             let ms_since = |at: Instant| u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX);
             HsmStatus {
@@ -262,8 +265,10 @@ impl Hsm for Pkcs11Hsm {
 
 /// The callbacks of the worker pool.
 fn callbacks(shared: &Arc<SharedState>, health: &Arc<Health>, deadline: Duration) -> PoolCallbacks<WorkerSession> {
-    let (shared_for_open, shared_for_hung) = (Arc::clone(shared), Arc::clone(shared));
-    let (health_for_hung, health_for_tick) = (Arc::clone(health), Arc::clone(health));
+    let shared_for_open = Arc::clone(shared);
+    let shared_for_hung = Arc::clone(shared);
+    let health_for_hung = Arc::clone(health);
+    let health_for_tick = Arc::clone(health);
     PoolCallbacks {
         new_worker: Box::new(move |id| WorkerSession::new(id, Arc::clone(&shared_for_open))),
         on_hung: Box::new(move |id| {
@@ -320,8 +325,10 @@ pub fn log_in(config: Config, op_deadline: &OpDeadline) -> Result<(Arc<SharedSta
     let login = token.log_in(&config.pin, op_deadline, &module_guard)?;
     let pin = config.pin;
     let profile = config.profile.map_or_else(|| Profile::for_model(&token.manufacturer, &token.model), Ok)?;
-    let (identity, capabilities) = (OnceLock::new(), OnceLock::new());
-    let (role, ivs) = (config.role, IvGenerator::default());
+    let identity = OnceLock::new();
+    let capabilities = OnceLock::new();
+    let role = config.role;
+    let ivs = IvGenerator::default();
     let discard_count = AtomicU64::new(0);
     let shared = SharedState {
         token,

@@ -68,7 +68,8 @@ impl Series {
         if one == other || prefix == self.prefix {
             return Err(Fault::bad_result("C_GenerateRandom", "repeated random bytes"));
         }
-        (self.prefix, self.remaining) = (prefix, Self::LENGTH);
+        self.prefix = prefix;
+        self.remaining = Self::LENGTH;
         Ok(())
     }
 }
@@ -95,7 +96,8 @@ mod tests {
     #[test]
     fn s_4_3_ivs_are_unique_across_threads_and_series() {
         const IVS_PER_THREAD: u64 = 2_000;
-        let (ivs, calls) = (with_remaining(THREADS * IVS_PER_THREAD / 2), AtomicU64::new(0));
+        let ivs = with_remaining(THREADS * IVS_PER_THREAD / 2);
+        let calls = AtomicU64::new(0);
         let all: Vec<_> = std::thread::scope(|scope| {
             let one =
                 || (0..IVS_PER_THREAD).map(|_| ivs.next(|to| fake_random(&calls, to)).unwrap()).collect::<Vec<_>>();

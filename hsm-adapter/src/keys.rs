@@ -207,7 +207,8 @@ pub fn verify_or_destroy(session: &Session, key: Key, created: ObjectHandle, rul
         Ok(None) => Err(Fault::bad_result("C_GenerateKey", "a new key that cannot be found")),
         Err(fault) => {
             // Check class and id before destroying: the handle alone might mean another key.
-            let (class, id) = (Attribute::Class(key.class()), key.id());
+            let class = Attribute::Class(key.class());
+            let id = key.id();
             let types = [class.attribute_type(), id.attribute_type()];
             if session
                 .get_attributes(created, &types)

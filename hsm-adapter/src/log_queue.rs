@@ -109,12 +109,14 @@ impl Queue {
 
     fn flush(&self) {
         let mut state = self.state.lock();
-        let (target, deadline) = (state.queued, state.writing_since.unwrap_or_else(Instant::now) + FLUSH_TIMEOUT);
+        let target = state.queued;
+        let deadline = state.writing_since.unwrap_or_else(Instant::now) + FLUSH_TIMEOUT;
         self.changed.wait_while_until(&mut state, |state| state.finished < target, deadline);
     }
 
     fn write_to(&self, mut out: impl Write) {
-        let (mut state, mut reported) = (self.state.lock(), 0);
+        let mut state = self.state.lock();
+        let mut reported = 0;
         loop {
             let Some(line) = state.lines.pop_front() else {
                 self.changed.wait(&mut state);

@@ -201,7 +201,8 @@ fn token_match_error<'a>(
     is_ambiguous: bool,
     available: impl Iterator<Item = &'a TokenInfo>,
 ) -> HsmError {
-    let (label, module) = (&config.token_label, config.module.display());
+    let label = &config.token_label;
+    let module = config.module.display();
     let serial = config.token_serial.as_deref().map(|s| format!(" and serial `{s}`")).unwrap_or_default();
     let wanted = format!("label `{label}`{serial} at the module `{module}`");
     if is_ambiguous {

@@ -46,7 +46,8 @@ impl OfflineHsm {
             mode: Mode::Production,
             profile: None,
         };
-        let (module, op_deadline) = (Module::load(module, config.mode)?, OpDeadline::new("logging in", LOCK_TIMEOUT));
+        let module = Module::load(module, config.mode)?;
+        let op_deadline = OpDeadline::new("logging in", LOCK_TIMEOUT);
         let module_guard =
             module.gate.enter(op_deadline.expires_at).ok_or_else(|| error(op_deadline.timeout_fault()))?;
         let token = module.find_token(&config, &module_guard).map_err(error)?;

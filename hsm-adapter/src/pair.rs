@@ -131,7 +131,8 @@ impl HsmPair {
         call: impl Fn(&dyn Hsm) -> Pending<Result<T, HsmError>> + Send + 'static,
     ) -> Pending<Result<T, HsmError>> {
         let primary_result = call(&*self.primary);
-        let (standby, failed_over) = (self.standby.clone(), Arc::clone(&self.failed_over));
+        let standby = self.standby.clone();
+        let failed_over = Arc::clone(&self.failed_over);
         Box::pin(async move {
             let error = match primary_result.await {
                 Err(error) if should_fail_over(&error) => error,
@@ -211,7 +212,8 @@ impl Hsm for HsmPair {
 
     fn replicate_kek(&self, id: KekId, wrapped_kek: Vec<u8>) -> Pending<Result<KeyCheckValue, HsmError>> {
         let imported = self.on_standby(|standby| standby.replicate_kek(id, wrapped_kek));
-        let (primary, standby) = (Arc::clone(&self.primary), self.standby.clone());
+        let primary = Arc::clone(&self.primary);
+        let standby = self.standby.clone();
         Box::pin(async move {
             let check_value = imported.await?;
             // Without key check values, compare the keys by decrypting on one HSM what the other encrypted.
@@ -246,7 +248,8 @@ impl Hsm for HsmPair {
     }
 
     fn status(&self) -> Pending<HsmStatus> {
-        let (primary, standby) = (self.primary.status(), self.standby.clone());
+        let primary = self.primary.status();
+        let standby = self.standby.clone();
         Box::pin(async move {
             let standby_status = match standby {
                 Standby::Connected(standby) => Box::new(standby.status().await),

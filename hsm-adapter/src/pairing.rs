@@ -86,7 +86,8 @@ pub fn pair_up<P: Partner>(
     primary: (&mut P, &PairedHsmInfo),
     standby: (&mut P, &PairedHsmInfo),
 ) -> Result<VerifyingKey, HsmError> {
-    let ((primary, primary_info), (standby, standby_info)) = (primary, standby);
+    let (primary, primary_info) = primary;
+    let (standby, standby_info) = standby;
     ensure_distinct(primary_info.identifiers(), standby_info.identifiers())?;
     match (primary_info.is_paired, standby_info.is_paired) {
         (true, true) => {}
@@ -105,7 +106,8 @@ pub fn pair_up<P: Partner>(
 
 /// Fails unless both HSMs have the same transfer key. Blocks.
 pub fn ensure_paired(primary: &Arc<SharedState>, standby: &Arc<SharedState>) -> Result<(), HsmError> {
-    let (primary, standby) = (Arc::clone(primary), Arc::clone(standby));
+    let primary = Arc::clone(primary);
+    let standby = Arc::clone(standby);
     with_timeout(CONNECT_TIMEOUT, "comparing two HSMs", move |op_deadline| {
         Ok(verify_same_transfer_key(
             &mut LocalPartner::from_shared(primary, *op_deadline),

@@ -100,7 +100,9 @@ impl<D> Pool<D> {
     /// Starts the workers.
     pub fn start(workers: usize, deadline: Duration, callbacks: PoolCallbacks<D>) -> Result<Self, HsmError> {
         let state = State { queues: Default::default(), busy: HashMap::new(), threads: HashMap::new(), closing: false };
-        let (state, queued, exit_or_shutdown) = (Mutex::new(state), Condvar::new(), Condvar::new());
+        let state = Mutex::new(state);
+        let queued = Condvar::new();
+        let exit_or_shutdown = Condvar::new();
         let work_queue =
             Arc::new(WorkQueue { state, queued, exit_or_shutdown, default_timeout: deadline, workers, callbacks });
         let mut pool =

@@ -22,7 +22,8 @@ pub fn capabilities(worker: &WorkerSession) -> Result<Capabilities, Fault> {
     let sessions_max = token.info()?.max_rw_session_count().into();
     let _changing = worker.lock_exclusive()?;
     let session = worker.session()?;
-    let (gcm_iv, unwrap_value_len) = (gcm_iv(session)?, unwrap_value_len(session)?);
+    let gcm_iv = gcm_iv(session)?;
+    let unwrap_value_len = unwrap_value_len(session)?;
     let probed = ProbedCapabilities {
         gcm_iv,
         ec_point: identity::public(session)?.1,
@@ -60,8 +61,8 @@ pub fn unwrap_value_len(session: &Session) -> Result<UnwrapValueLen, Fault> {
     let bytes = session.wrap_key(&Mechanism::AesKeyWrap, wrapping_key, test_key).map_err(Fault::from);
     let probed = match bytes {
         Ok(bytes) => {
-            let (without, with) =
-                (can_unwrap(session, wrapping_key, &bytes, false)?, can_unwrap(session, wrapping_key, &bytes, true)?);
+            let without = can_unwrap(session, wrapping_key, &bytes, false)?;
+            let with = can_unwrap(session, wrapping_key, &bytes, true)?;
             Ok(match (without, with) {
                 (true, true) => UnwrapValueLen::Allowed,
                 (true, false) => UnwrapValueLen::Forbidden,

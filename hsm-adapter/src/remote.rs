@@ -170,7 +170,8 @@ impl Hsm for RemoteHsm {
     }
 
     fn sign(&self, id: ObjectId, scheme: ExactHsmScheme, to_sign: Vec<u8>) -> Pending<Result<Vec<u8>, HsmError>> {
-        let (scheme, to_sign) = (scheme.number(), Bytes(&to_sign));
+        let scheme = scheme.number();
+        let to_sign = Bytes(&to_sign);
         self.call(Operation::Sign, &Request::Sign { id: id.0, scheme, to_sign })
     }
 

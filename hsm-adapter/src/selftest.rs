@@ -145,7 +145,8 @@ impl Tester<'_> {
             &GCM_KEY,
             &[Attribute::Encrypt(true), Attribute::Decrypt(true), sensitive(), non_extractable()],
         )?;
-        let (mut iv, plain) = (GCM_IV, vec![7; DIGEST_BYTES + IN_HSM_MAX_BYTES]);
+        let mut iv = GCM_IV;
+        let plain = vec![7; DIGEST_BYTES + IN_HSM_MAX_BYTES];
         let sealed = encrypt(self.session, key, self.gcm_iv, &mut iv, &GCM_AAD, &plain)?;
         let opened = require_accepted(GCM, decrypt(self.session, key, iv, &GCM_AAD, &sealed))?;
         if opened.expose() == plain { Ok(()) } else { Err(self_test_failure(GCM)) }

@@ -57,7 +57,8 @@ impl TokenDirectory {
     /// If the lock cannot be taken, the call proceeds without it. At worst the call fails, and the module reports a
     /// missing directory itself.
     fn lock(&self, try_lock: fn(&File) -> Result<(), TryLockError>) -> Option<DirectoryLock> {
-        let (directory, deadline) = (File::open(self.0.as_ref()?).ok()?, Instant::now() + WAIT_MAX);
+        let directory = File::open(self.0.as_ref()?).ok()?;
+        let deadline = Instant::now() + WAIT_MAX;
         loop {
             match try_lock(&directory) {
                 Ok(()) => return Some(DirectoryLock(directory)),

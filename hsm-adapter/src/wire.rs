@@ -86,7 +86,8 @@ pub fn frame(id: u64, body: &impl Serialize) -> Option<Frame> {
 
 /// Reads the next frame's ID and body. Returns `None` if the other side closed the connection between frames.
 pub fn read(from: &mut impl Read) -> std::io::Result<Option<(u64, Frame)>> {
-    let (mut length, mut id) = ([0; LENGTH_BYTES], [0; ID_BYTES]);
+    let mut length = [0; LENGTH_BYTES];
+    let mut id = [0; ID_BYTES];
     match from.read(&mut length) {
         Ok(0) => return Ok(None),
         Ok(n) => from.read_exact(length.get_mut(n..).unwrap_or_default())?,

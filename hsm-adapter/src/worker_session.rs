@@ -101,7 +101,8 @@ impl WorkerSession {
         self.op_deadline = *op_deadline;
         let _inside =
             self.shared.token.module.gate.enter(op_deadline.expires_at).ok_or_else(|| op_deadline.timeout_fault())?;
-        let (mut attempt, mut retries_left) = (Attempt::First, RETRIES_MAX);
+        let mut attempt = Attempt::First;
+        let mut retries_left = RETRIES_MAX;
         loop {
             let (fault, next_attempt) = match self.ensure_session() {
                 Err(fault) => (escalate_after_retries(fault, retries_left), attempt),
@@ -123,7 +124,8 @@ impl WorkerSession {
                 return Err(fault);
             }
             tracing::warn!(error = %fault.error, "the HSM session was lost; opening another");
-            (attempt, retries_left) = (next_attempt, retries_left - 1);
+            attempt = next_attempt;
+            retries_left = retries_left - 1;
         }
     }
 

@@ -58,8 +58,8 @@ fn first_presignature(key: &mut Key, seed: u64) -> usize {
 }
 
 fn key_generation(key: &mut Key, seed: u64) -> usize {
-    let (mut bytes, (machines, queue)) =
-        (0, start_keygen_with(key.engine, key.record.scheme, key.record.threshold, seed));
+    let mut bytes = 0;
+    let (machines, queue) = start_keygen_with(key.engine, key.record.scheme, key.record.threshold, seed);
     assert!(faults(run(machines, queue, seed, counter(&mut bytes))).is_empty());
     bytes
 }

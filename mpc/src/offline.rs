@@ -97,8 +97,8 @@ impl Offline {
                 (ctx, Round::LegacyCommitments(round), messages)
             }
             Secret::Legacy(secret) => {
-                let (ctx, scalar) =
-                    (ctx(ProtocolKind::OfflineEcdsa), secret.scalar().ok_or(Fault::caller(Misuse::BadShare))?);
+                let ctx = ctx(ProtocolKind::OfflineEcdsa);
+                let scalar = secret.scalar().ok_or(Fault::caller(Misuse::BadShare))?;
                 let (round, messages) = start_ecdsa(&ctx, &scalar, share.public_key(), paired, rng)?;
                 (ctx, round, messages)
             }
@@ -169,7 +169,9 @@ impl Offline {
                 }
             };
             let binding = binding(share.scheme(), ctx, signers, &public);
-            let (me, key, signers) = (*me, key.clone(), signers.clone());
+            let me = *me;
+            let key = key.clone();
+            let signers = signers.clone();
             Ok(Step::Done(Presignature { me, key, signers, binding, material }))
         })
     }

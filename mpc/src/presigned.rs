@@ -70,7 +70,8 @@ impl Presigned {
         seeds: Vec<Seed>,
         commitments: &BTreeMap<PartyIndex, Vec<Digest>>,
     ) -> Result<Vec<Self>, Fault> {
-        let (presignatures, count_error) = (presignatures.0, Fault::caller(Misuse::Count));
+        let presignatures = presignatures.0;
+        let count_error = Fault::caller(Misuse::Count);
         if presignatures.len() != seeds.len() {
             return Err(count_error);
         }
@@ -124,7 +125,8 @@ impl Presigned {
         seeds: &BTreeMap<PartyIndex, Opening>,
         nonce_openings: &BTreeMap<PartyIndex, Vec<u8>>,
     ) -> Result<Presignatures, Fault> {
-        let (Self { presignature, commitments, .. }, round) = (&self, online::round(self.scheme));
+        let Self { presignature, commitments, .. } = &self;
+        let round = online::round(self.scheme);
         let mut entropy = TaggedHash::new("tally/v1/openings");
         for (party, committed) in presignature.signers.iter().zip(commitments) {
             let seed = seeds.get(&party).ok_or(Fault::caller(Misuse::MissingSigner))?;
@@ -133,7 +135,8 @@ impl Presigned {
             }
             entropy = entropy.field(seed);
         }
-        let (presignature, seeds) = (self.presignature, Some(entropy.finish()));
+        let presignature = self.presignature;
+        let seeds = Some(entropy.finish());
         let nonce_opening = |party| (party, nonce_openings.get(&party).map(Vec::as_slice).unwrap_or_default());
         let received: BTreeMap<_, _> = presignature.signers.others(presignature.me).map(nonce_opening).collect();
         let unexpected = received.iter().find(|(_, opening)| !opening.is_empty());
@@ -162,7 +165,8 @@ mod tests {
     fn with_peer_seed(byte: u8) -> (Digest, Option<Digest>) {
         let [me, other] = [1, 2].map(|n| PartyIndex::new(n).unwrap());
         let signers = SignerSet::new(Threshold::new(2, 3).unwrap(), &[me, other]).unwrap();
-        let (big_r, one) = (ProjectivePoint::GENERATOR, Scalar::ONE);
+        let big_r = ProjectivePoint::GENERATOR;
+        let one = Scalar::ONE;
         let shares = Box::new(tally_ecdsa::Opened { big_r, phi: one, u: one, v: one });
         let material = Material::Ecdsa(ecdsa::Material { shares, engine: EcdsaEngine::Legacy, seeds: None });
         let presignatures =
@@ -179,7 +183,8 @@ mod tests {
 
     #[test]
     fn s_3_11_each_signers_seed_is_in_the_binding_and_in_the_shift() {
-        let (one, other) = (with_peer_seed(2), with_peer_seed(3));
+        let one = with_peer_seed(2);
+        let other = with_peer_seed(3);
         assert_eq!(one, with_peer_seed(2));
         assert!(one.0 != other.0 && one.1 != other.1);
     }

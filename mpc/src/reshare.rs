@@ -165,7 +165,8 @@ fn frost_share<C: Suite>(
     bodies: &RoundMessages,
 ) -> Result<KeygenOutput, Fault> {
     let NewShare { share, public, commitments } = dealing::receive::<C>(plan, ctx, own_dealing, bodies)?;
-    let (share, key) = (read_secret::<C>(share.expose())?, *frost::public_keys::<C>(&public)?.verifying_key());
+    let share = read_secret::<C>(share.expose())?;
+    let key = *frost::public_keys::<C>(&public)?.verifying_key();
     let package = KeyPackage::new(frost::identifier(ctx.me)?, *share, (*share).into(), key, u16::from(plan.to.t()));
     let share = KeyShare::new(ctx.me, public, C::wrap_secret(package))?;
     Ok(output(ctx, &[commitments], share, plan.from.chain_code))

@@ -199,7 +199,9 @@ fn full_decision(bundle: &Bundle, incoming: &Incoming) -> Decision {
 
 fn decision(c: &mut Criterion) {
     let bundle = Bundle::load(&files(ENTRIES)).unwrap();
-    let (permitted, pending, denied) = (incoming(900), incoming(2_000), incoming(10_000));
+    let permitted = incoming(900);
+    let pending = incoming(2_000);
+    let denied = incoming(10_000);
     let mut approved = incoming(2_000);
     let verified = DecodedRequest::new(&approved);
     approved.approvals =
@@ -287,11 +289,13 @@ fn batches(c: &mut Criterion) {
     let entries = [("disperse", DISPERSE), ("safe", SAFE), ("multisend", MULTISEND)].map(entry);
     files.insert("contracts.toml".into(), entries.concat().into_bytes());
     let bundle = Bundle::load(&files).unwrap();
-    let (client, key) = (ClientId::parse("payout-service").unwrap(), KeyName::parse("hot").unwrap());
+    let client = ClientId::parse("payout-service").unwrap();
+    let key = KeyName::parse("hot").unwrap();
     let run = |kind, content: &[u8]| {
         let facts =
             tally_chains::decode_as(Edition::Three, kind, Scheme::EcdsaSecp256k1, CHAIN, content).unwrap().facts;
-        let (action, attestations) = (PolicyAction::Sign(&facts), tally_policy::Attestations::None);
+        let action = PolicyAction::Sign(&facts);
+        let attestations = tally_policy::Attestations::None;
         let request = DecisionRequest { client: &client, key: &key, action, attestations };
         (decide_approved(&bundle, &request, &Approvals::none(), NOON), charges(&bundle, &request).unwrap().len())
     };

@@ -200,7 +200,8 @@ impl Bundle {
         }
         let verified = VerifiedAttestations::verify_at(self, Attestations::FromIntent(intent), at);
         let request = |action: &str| {
-            let (client, key) = (self.vocabulary.client(intent.client.as_str()), intent.key.as_str());
+            let client = self.vocabulary.client(intent.client.as_str());
+            let key = intent.key.as_str();
             let context = Context::from_pairs(verified.records()).ok()?;
             Request::new(client, self.vocabulary.action(action), self.vocabulary.key(key), context, None).ok()
         };

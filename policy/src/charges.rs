@@ -129,7 +129,8 @@ pub fn payments_in_bucket(bundle: &Bundle, request: &DecisionRequest<'_>, bucket
 
 /// Returns how many of a request's payees fit into `max` limit buckets, if each needs as many as the one that needs most.
 fn payees_that_fit(bundle: &Bundle, request: &DecisionRequest<'_>, max: usize) -> usize {
-    let (mut shared, mut by_payee) = (0, BTreeMap::<String, usize>::new());
+    let mut shared = 0;
+    let mut by_payee = BTreeMap::<String, usize>::new();
     for named in buckets(bundle, request) {
         match named.by.into_iter().find(|(field, _)| field == GroupBy::To.as_str()) {
             Some((_, payee)) => *by_payee.entry(payee).or_default() += 1,
@@ -152,7 +153,8 @@ pub fn single_use_id(bundle: &Bundle, facts: &Facts) -> Option<Digest> {
         return Some(spent_coin(network.chain(), anchor));
     }
     let Facts::TypedData(typed) = facts else { return None };
-    let (chain, contract) = (typed.chain.as_str(), typed.contract.as_str());
+    let chain = typed.chain.as_str();
+    let contract = typed.contract.as_str();
     match (typed.authorization.as_deref(), typed.allowances.as_slice()) {
         (Some(Authorization::Transfer { movement, nonce, .. }), _) => {
             bundle.assets.resolve(chain, &movement.asset, movement.amount)?;

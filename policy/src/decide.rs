@@ -351,7 +351,8 @@ impl Evaluator<'_> {
 
     /// The request in Cedar's terms, checked against the schema.
     fn request(&self, action: &str, mut fields: Fields) -> Option<Request> {
-        let (vocabulary, descriptor) = (&self.bundle.vocabulary, actions::find(action)?);
+        let vocabulary = &self.bundle.vocabulary;
+        let descriptor = actions::find(action)?;
         fields.retain(|(name, _)| is_visible(descriptor.record, name, self.bundle.edition()));
         let now = vec![
             ("hour".into(), RestrictedExpression::new_long(self.now.hour_utc().into())),

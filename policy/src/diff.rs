@@ -153,7 +153,8 @@ fn compare_files(old: &Bundle, new: &Bundle, edition: Edition, rights: &Protecti
     all.extend(nodes::roster_changes(old.roster(), new.roster()));
     all.extend(clients::changes(old, new, edition, rights));
     all.extend(people::admins(old.admins(), new.admins()));
-    let (before, after) = (old.header().time_lock_ms, new.header().time_lock_ms);
+    let before = old.header().time_lock_ms;
+    let after = new.header().time_lock_ms;
     if before != after {
         let description = coded!(
             "change.time_lock",
@@ -163,7 +164,8 @@ fn compare_files(old: &Bundle, new: &Bundle, edition: Edition, rights: &Protecti
         );
         all.push(Change::new(Direction::Permissive, BUNDLE, "", description));
     }
-    let (before, after) = (old.max_validity_ms(), new.max_validity_ms());
+    let before = old.max_validity_ms();
+    let after = new.max_validity_ms();
     if before != after {
         let direction = if after < before { Direction::Restrictive } else { Direction::Permissive };
         let description = coded!(
@@ -175,7 +177,8 @@ fn compare_files(old: &Bundle, new: &Bundle, edition: Edition, rights: &Protecti
         all.push(Change::new(direction, BUNDLE, "", description).made_by(Step::Setting("max_validity")));
     }
     if old.edition() != new.edition() {
-        let (from, to) = (old.edition(), new.edition());
+        let from = old.edition();
+        let to = new.edition();
         let description = coded!(
             "change.edition",
             "the bundle edition changes from {from} to {to}, which affects how requests are decoded, charged and \

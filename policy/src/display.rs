@@ -84,7 +84,8 @@ impl Bundle {
             let mut found =
                 entries.iter().filter(|entry| contains(entry.as_str()) || named.binary_search(entry).is_ok());
             let payees = found.by_ref().take(max).map(|entry| self.payee(entry)).collect();
-            let (is_deny_list, more) = (self.is_deny_list(name), found.next().is_some());
+            let is_deny_list = self.is_deny_list(name);
+            let more = found.next().is_some();
             ListMatches { name: name.clone(), is_deny_list, len: entries.len(), payees, more }
         };
         self.lists.iter().map(search).collect()

@@ -131,7 +131,8 @@ fn text_in(bundle: &Bundle, layout: Layout, request: &DecisionRequest<'_>, clien
 
 /// Describes the request itself. From edition 3 on, [`administration`] describes some actions in more detail.
 fn request_text(bundle: &Bundle, layout: Layout, request: &DecisionRequest<'_>) -> String {
-    let (client, key) = (request.client, request.key);
+    let client = request.client;
+    let key = request.key;
     match request.action {
         PolicyAction::Sign(facts) => {
             format!(
@@ -140,7 +141,8 @@ fn request_text(bundle: &Bundle, layout: Layout, request: &DecisionRequest<'_>) 
             )
         }
         PolicyAction::CreateKey(spec) => {
-            let (t, n) = (spec.threshold.t(), spec.threshold.n());
+            let t = spec.threshold.t();
+            let n = spec.threshold.n();
             format!("client {client} asks to create key {key}\n{} {t} of {n} for {}", spec.scheme, spec.purpose)
         }
         PolicyAction::ImportKey(_, wallet) => format!("client {client} asks to import key {key}\n{wallet}"),
@@ -152,7 +154,8 @@ fn request_text(bundle: &Bundle, layout: Layout, request: &DecisionRequest<'_>) 
             format!("client {client} asks to {} key {key}\n{facts}", facts.params.change.as_str())
         }
         PolicyAction::Wrap(facts) => {
-            let (call, version) = (facts.kind.as_str(), facts.version);
+            let call = facts.kind.as_str();
+            let version = facts.version;
             let plaintext_note = if facts.plaintext { ", and to see what is inside" } else { "" };
             let detail = format!("{} bytes for {}", facts.bytes, sanitize(&facts.context.to_string()));
             format!("client {client} asks to {call} with version {version} of KEK {key}{plaintext_note}\n{detail}")
@@ -163,7 +166,8 @@ fn request_text(bundle: &Bundle, layout: Layout, request: &DecisionRequest<'_>) 
             format!("client {client} asks to change KEK {key}\n{} version {version}{after}", change.as_str())
         }
         PolicyAction::Token(facts) => {
-            let (action, rows) = (facts.rule_action(), facts.rows);
+            let action = facts.rule_action();
+            let rows = facts.rows;
             let (card_count, card_source) = match (facts.token, rows) {
                 ("", 1) => ("a card number".to_owned(), wording(bundle).attached_card.to_owned()),
                 ("", _) => (format!("up to {rows} card numbers"), wording(bundle).streamed_tokens.to_owned()),
@@ -184,7 +188,10 @@ fn request_text(bundle: &Bundle, layout: Layout, request: &DecisionRequest<'_>) 
         PolicyAction::Forward(facts) => format!("client {client} asks to {}", cards::forward(bundle, key, &facts)),
         PolicyAction::Export(facts) => format!("client {client} asks to {}", cards::export(bundle, key, &facts)),
         PolicyAction::ManageDomain(facts, _) => {
-            let (change, detail, mode, format) = (facts.change, facts.key, facts.mode, facts.format);
+            let change = facts.change;
+            let detail = facts.key;
+            let mode = facts.mode;
+            let format = facts.format;
             format!("client {client} asks to {change} {detail} of token domain {key} ({mode}, {format})")
         }
         PolicyAction::Freeze(scope) => format!("client {client} asks to freeze {scope}"),
@@ -278,12 +285,15 @@ fn has_instruction_lines(bundle: &Bundle, facts: &OpaqueFacts) -> bool {
 
 fn transaction(bundle: &Bundle, key: &KeyName, tx: &TransactionFacts) -> String {
     if tx.method == CANCEL_NONCE {
-        let (chain, nonce) = (sanitize(&tx.chain), tx.nonce);
+        let chain = sanitize(&tx.chain);
+        let nonce = tx.nonce;
         let fee = amount_text(bundle, &tx.chain, &AssetRef::Native, tx.fee_max);
         let other = wording(bundle).other_transaction;
         return format!("cancels {other} nonce {nonce} on {chain}, and moves nothing; fee at most {fee}");
     }
-    let (method, chain, effects) = (sanitize(&tx.method), sanitize(&tx.chain), effects(bundle, key, tx));
+    let method = sanitize(&tx.method);
+    let chain = sanitize(&tx.chain);
+    let effects = effects(bundle, key, tx);
     let fee = amount_text(bundle, &tx.chain, &AssetRef::Native, tx.fee_max);
     format!("{method} on {chain}{effects}; fee at most {fee}{}", attribution_suffix(&tx.attribution))
 }
@@ -308,7 +318,8 @@ fn attribution_suffix(to: &str) -> String {
 
 fn movement_text(bundle: &Bundle, chain: &str, movement: &Transfer<'_>) -> String {
     let from = if movement.from.is_empty() { String::new() } else { format!(" from {}", sanitize(movement.from)) };
-    let (amount, to) = (amount_text(bundle, chain, movement.asset, movement.amount), sanitize(movement.to));
+    let amount = amount_text(bundle, chain, movement.asset, movement.amount);
+    let to = sanitize(movement.to);
     format!("{amount}{from} to {to}{}{}", payee_suffix(bundle, movement.to), own_address_suffix(movement))
 }
 
@@ -331,7 +342,8 @@ fn amount_text(bundle: &Bundle, chain: &str, asset: &AssetRef, amount: Amount) -
             _ => format!("{amount} smallest units of {name}"),
         };
     };
-    let (amount, symbol) = (resolved.amount.format(resolved.asset.decimals), &resolved.asset.symbol);
+    let amount = resolved.amount.format(resolved.asset.decimals);
+    let symbol = &resolved.asset.symbol;
     match (asset, resolved.item.as_str()) {
         (AssetRef::Native, _) => format!("{amount} {symbol}"),
         (_, "") => format!("{amount} {symbol} ({name})"),
@@ -356,7 +368,8 @@ fn payee_suffix(bundle: &Bundle, payee: &str) -> String {
 /// A warning that the signature may be worth nothing, if the content is for another account than the key's.
 fn on_behalf(other: Option<&OnBehalf>) -> String {
     let Some(OnBehalf { account, signer }) = other else { return String::new() };
-    let (account, signer) = (sanitize(account), sanitize(signer));
+    let account = sanitize(account);
+    let signer = sanitize(signer);
     format!(
         "; NOT THIS KEY'S ACCOUNT: it is for {account}, and this key's address is {signer}. The signature is worth \
          nothing unless {account} is a contract that accepts this key (EIP-1271)"

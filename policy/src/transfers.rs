@@ -87,7 +87,8 @@ impl<'a> Transfers<'a> {
     pub(crate) fn of_spend(bundle: &Bundle, key: &str, spend: &'a SpendFacts) -> Self {
         let price = bundle.networks.get(key).and_then(|settings| settings.rent_per_byte);
         let rent_of = |bytes: u64| u128::from(bytes) * u128::from(price.unwrap_or(RENT_PER_BYTE_DEFAULT));
-        let (roles, inputs) = (roles(bundle, key), bitcoin_inputs(spend));
+        let roles = roles(bundle, key);
+        let inputs = bitcoin_inputs(spend);
         let inputs_path = roles.and(inputs).map(common_path);
         let is_stray = |output, is_retained| is_retained && inputs.is_some() && is_stray_change(bundle, key, output);
         let transfer = |(payout, is_retained): (&'a Payout, bool)| Transfer {

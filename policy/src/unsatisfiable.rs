@@ -48,7 +48,9 @@ impl Bundle {
             self.operators(client).into_iter().map(|(name, _)| name).filter(|name| is_member(name)).collect();
         let unmet = |missing: Quorum| {
             let required = rule.approvals.iter().find(|required| required.group == missing.group)?.clone();
-            let (rule, client, operators) = (rule.id.clone(), client.clone(), operators.clone());
+            let rule = rule.id.clone();
+            let client = client.clone();
+            let operators = operators.clone();
             Some(UnsatisfiableQuorum { rule, client, required, missing: missing.needed, operators })
         };
         missing.into_iter().filter_map(unmet).collect()

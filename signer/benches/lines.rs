@@ -57,7 +57,9 @@ fn ledger(count: u32) -> BucketLedger {
 
 fn bench(c: &mut Criterion) {
     for count in RESERVATION_COUNTS {
-        let (ledger, charge, by) = (ledger(count), charge(count), claimant(count + 1));
+        let ledger = ledger(count);
+        let charge = charge(count);
+        let by = claimant(count + 1);
         let free = reservation(&charge, count | 1);
         c.bench_function(&format!("voter checks a reservation/{count}"), |b| {
             b.iter(|| ledger.evaluate(black_box(&by), &free, NOW).unwrap());

@@ -259,7 +259,8 @@ impl<'a> ApprovalQuery<'a> {
         now: UnixMillis,
     ) -> WriteBatch {
         use prost::Message as _;
-        let (intent, summary) = (self.verified.intent(), self.summary(bundle).digest);
+        let intent = self.verified.intent();
+        let summary = self.summary(bundle).digest;
         let expires_at = deadline(intent, stored);
         let counted =
             if bundle.edition() >= Edition::Three { self.valid_approvals(bundle, stored, now) } else { Vec::new() };
@@ -311,7 +312,8 @@ pub fn verdict_batch(approval: &Approval, envelope: &Envelope, boot: &BootIdenti
 /// of votes and partial signatures need no guard, because the store checks them itself.
 #[must_use]
 pub fn unless_rejected(mut batch: WriteBatch, intent: &Intent) -> WriteBatch {
-    let (tenant, request) = (intent.tenant.clone(), intent.request_id);
+    let tenant = intent.tenant.clone();
+    let request = intent.request_id;
     batch.writes.insert(0, Write::Approval(ApprovalWrite::NotRejected { tenant, request }));
     batch
 }

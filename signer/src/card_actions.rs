@@ -246,7 +246,8 @@ impl ClearedPermit<ForwardCall> {
         boot: &BootIdentity,
         now: UnixMillis,
     ) -> WriteBatch {
-        let (tenant, request) = (self.intent().tenant.clone(), self.intent().request_id);
+        let tenant = self.intent().tenant.clone();
+        let request = self.intent().request_id;
         WriteBatch {
             writes: vec![Write::Finalize { tenant, request, provisional, result, at: now }],
             log_entries: vec![log_entry(self.verified(), step, boot, now)],

@@ -138,7 +138,8 @@ impl DirectVote {
 
     /// Counts the other signer's vote, and opens the presignature with its seed.
     pub(crate) fn accept(self, inputs: &SignInputs, peer_offer: Offer) -> Result<SignersAgreed, SessionError> {
-        let (Self { presigned, mut ballot, .. }, (party, peer)) = (self, other_signer(inputs)?);
+        let Self { presigned, mut ballot, .. } = self;
+        let (party, peer) = other_signer(inputs)?;
         ballot.add(peer, peer_offer.vote, inputs.bundle.roster()).map_err(|bad| match bad {
             // The nodes have not compared decisions yet. Near a full hour, two honest clocks may select different
             // rules.
@@ -175,7 +176,9 @@ pub(crate) fn combine(
     peer_partial: &[u8],
     now: UnixMillis,
 ) -> Result<(SignResult, WriteBatch), SessionError> {
-    let (permit, boot, (party, _)) = (inputs.reserved.permit(), &inputs.boot, other_signer(inputs)?);
+    let permit = inputs.reserved.permit();
+    let boot = &inputs.boot;
+    let (party, _) = other_signer(inputs)?;
     let (signatures, certificate) = unreleased.combine(party, peer_partial).map_err(SessionError::Fault)?;
     let sign_request = permit.subject();
     let result =

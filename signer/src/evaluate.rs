@@ -242,7 +242,8 @@ fn count_verdicts(
     let Intent { tenant, request_id, client, .. } = intent;
     let window = ExtendedWindow::of(intent);
     let target = ApprovalTarget { tenant, request_id: *request_id, client, intent_digest, summary_digest, window };
-    let (mut valid, mut verdicts) = (Vec::new(), Vec::new());
+    let mut valid = Vec::new();
+    let mut verdicts = Vec::new();
     for envelope in envelopes {
         let Ok(approval) = Approval::read_unverified(envelope) else { continue };
         let why_invalid = check_approval(bundle, &target, envelope, now).err();

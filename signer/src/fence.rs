@@ -329,7 +329,8 @@ impl PeerRecord {
 /// has lost. It also may if the node and the peers whose operators have accepted it form a majority. The other peers
 /// still refuse it until their operators accept it too.
 pub fn may_resume<'a>(peers: impl Iterator<Item = &'a PeerRecord>, nodes: usize) -> bool {
-    let (mut saw_lost_state, mut accepted) = (0, 0);
+    let mut saw_lost_state = 0;
+    let mut accepted = 0;
     for peer in peers {
         saw_lost_state += usize::from(peer.has_seen_lost_state);
         accepted += usize::from(peer.has_accepted);

@@ -40,7 +40,8 @@ impl Operation for FreezeSpec {
 impl ClearedPermit<FreezeSpec> {
     /// Makes the freeze. A node passes [`FreezeId::of_intent`] as its id.
     pub fn freeze(self, id: FreezeId, boot: &BootIdentity, now: UnixMillis) -> SignedFreeze {
-        let (scope, intent) = (self.operation().scope.clone(), self.verified().digest());
+        let scope = self.operation().scope.clone();
+        let intent = self.verified().digest();
         let freeze = Freeze { cluster: boot.cluster.clone(), scope, id, intent, time: now };
         let message = freeze.sign(boot.key(), boot.cert());
         SignedFreeze { imposed_by: boot.node.clone(), freeze, message }
@@ -78,7 +79,8 @@ impl Operation for UnfreezeSpec {
 impl ClearedPermit<UnfreezeSpec> {
     /// Returns this node's signed unfreeze vote, and the write batch that must be durable before the vote is sent.
     pub fn sign_vote(&self, boot: &BootIdentity, now: UnixMillis) -> (SignedMessage, WriteBatch) {
-        let (intent, lifts) = (self.verified().digest(), self.operation().lifts.clone());
+        let intent = self.verified().digest();
+        let lifts = self.operation().lifts.clone();
         let unfreeze = Unfreeze { cluster: boot.cluster.clone(), intent, lifts };
         let message = unfreeze.sign(boot.key(), boot.cert());
         let entry = boot.log_entry(now, EventBody::UnfreezeVoted { message: message.clone() });

@@ -124,7 +124,8 @@ impl ClearedPermit<PlannedKekChange> {
         boot: &BootIdentity,
         now: UnixMillis,
     ) -> WriteBatch {
-        let (kek, number) = (&self.intent().key, version.number);
+        let kek = &self.intent().key;
+        let number = version.number;
         let changed_event = |event| {
             EventBody::KekChanged(KekChanged {
                 cause: Some(request_ref(self.verified())),
@@ -241,7 +242,8 @@ fn plan(kek: KekView<'_>, change: KekChange, delay_min_ms: u64, now: UnixMillis)
         KekChange::Destroy(number, _) => {
             let delay = change.delay_ms().unwrap_or_default();
             if !(delay_min_ms..=DESTROY_DELAY_MAX_MS).contains(&delay) {
-                let (min_seconds, max_seconds) = (delay_min_ms / 1_000, DESTROY_DELAY_MAX_MS / 1_000);
+                let min_seconds = delay_min_ms / 1_000;
+                let max_seconds = DESTROY_DELAY_MAX_MS / 1_000;
                 return Err(range_error(format!(
                     "the destruction delay must be {min_seconds} to {max_seconds} seconds"
                 )));

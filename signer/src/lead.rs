@@ -246,7 +246,8 @@ async fn admit_now(
     origin: &IntentSender,
     inquiry: Inquiry,
 ) -> Result<Permit, Stop> {
-    let (key, bundle) = (host.key(&verified.intent().key), host.bundle());
+    let key = host.key(&verified.intent().key);
+    let bundle = host.bundle();
     let admit = |verified| admit_locally(host, verified, key.as_ref(), &bundle);
     let decision = host.decide_with_approvals(verified, origin, inquiry, admit).await;
     decision.map_err(|refusal| if inquiry.defers(&refusal) { Stop::Deferred(refusal) } else { Stop::Refused(refusal) })

@@ -106,7 +106,8 @@ pub async fn generate(
     let (members, signers) = signer_set(&record, host.name(), peers)?;
     let mut session = SessionKey::default();
     host.rng().fill_bytes(&mut session);
-    let (key, me) = (record.name.clone(), members.me());
+    let key = record.name.clone();
+    let me = members.me();
     let params = PresignParams { session, key: key.clone(), epoch: record.epoch, signers: signers.to_bytes(), count };
     let (inbox, inputs) = prepare(host, host.name().clone(), record, (members, signers), &params).await?;
     let responses = host.request_presignatures(peers, &params).await;
@@ -155,6 +156,8 @@ async fn prepare<H: Host>(
     if let Some(marker_write) = checks::mark_check_pending(host, &mut inbox, (&record, engine), &members)? {
         host.commit(WriteBatch { writes: vec![marker_write], log_entries: Vec::new() }).await?;
     }
-    let (boot, pairings, count) = (host.boot().clone(), host.pairings(), params.count);
+    let boot = host.boot().clone();
+    let pairings = host.pairings();
+    let count = params.count;
     Ok((inbox, PresignInputs { record, share, engine, pairings, boot, members, signers, leader, count, refill }))
 }

@@ -72,7 +72,8 @@ pub struct PoolScope {
 impl PoolScope {
     /// The scope for a leader and its signer set.
     pub fn new(record: &KeyRecord, engine: EcdsaEngine, leader: &NodeName, members: &Members) -> Self {
-        let (key, engine) = (record.name.clone(), engine.for_scheme(record.scheme));
+        let key = record.name.clone();
+        let engine = engine.for_scheme(record.scheme);
         Self { key, epoch: record.epoch, engine, leader: leader.clone(), signers: members.names() }
     }
 
@@ -182,7 +183,8 @@ impl Pool {
         if self.per_key_max == 0 || usize::from(record.threshold.t()) > SIGNERS_MAX {
             return;
         }
-        let (mut state, scheme) = (self.state(), record.scheme);
+        let mut state = self.state();
+        let scheme = record.scheme;
         let demand = state.demand.entry(record.name.clone()).or_insert(Demand { scheme, times: VecDeque::new() });
         if demand.times.len() >= self.per_key_max {
             demand.times.pop_front();
@@ -206,7 +208,8 @@ impl Pool {
 
     /// Returns the presignature counts of each key.
     pub fn levels(&self) -> BTreeMap<KeyName, PoolLevel> {
-        let (state, mut levels) = (self.state(), BTreeMap::<KeyName, PoolLevel>::new());
+        let state = self.state();
+        let mut levels = BTreeMap::<KeyName, PoolLevel>::new();
         for (key, demand) in &state.demand {
             levels.entry(key.clone()).or_default().target = demand.times.len();
         }
@@ -315,7 +318,8 @@ impl RefillSlot {
 
     /// Adds the presignatures to the pool.
     pub(crate) fn finish(self, created: Vec<Presigned>, now: UnixMillis) {
-        let (scope, mut state) = (&self.scope, self.pool.state());
+        let scope = &self.scope;
+        let mut state = self.pool.state();
         for _ in PER_LEADER_MAX..state.count_for_leader(&scope.leader) + created.len() {
             let non_empty = state.leader_queues(&scope.leader).filter(|queue| !queue.items.is_empty());
             non_empty.min_by_key(|queue| queue.oldest()).and_then(|queue| queue.items.pop_front());

@@ -83,7 +83,8 @@ pub fn own_report(me: &NodeName, row: &AttemptRow) -> Result<Option<AttemptRepor
 
 /// Whether a peer's report is about its own part in this request, and its signed promise or certificate proves it.
 pub fn is_proved(report: &AttemptReport, peer: &NodeName, sign_request: &SignRequest, roster: &Roster) -> bool {
-    let (vote, intent) = (&report.vote, sign_request.intent());
+    let vote = &report.vote;
+    let intent = sign_request.intent();
     let matches_request = report.node == *peer
         && vote.tenant == intent.tenant
         && vote.request_id == intent.request_id

@@ -43,7 +43,8 @@ pub fn sign_inputs(sign_request: &SignRequest, session: &Digest, nonce_binding: 
     let inputs = jobs.iter().zip(0..).map(|(job, index)| {
         let entropy = TaggedHash::new("tally/v1/entropy").field(&session.0).field(&nonce_binding.0);
         let entropy = if jobs.count() == 1 { entropy } else { entropy.number(index) }.finish();
-        let (message, merkle_root) = (job.to_sign.message().to_vec(), job.to_sign.merkle_root());
+        let message = job.to_sign.message().to_vec();
+        let merkle_root = job.to_sign.merkle_root();
         SignInput { message, path: job.path.clone(), merkle_root, entropy }
     });
     inputs.collect()

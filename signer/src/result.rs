@@ -278,12 +278,14 @@ fn build_with(
     certificate: QuorumCertificate,
     verify: fn(Scheme, &[u8], &[u8], &Signature) -> bool,
 ) -> Result<SignResult, Refusal> {
-    let (record, jobs) = (sign_request.record(), sign_request.jobs());
+    let record = sign_request.record();
+    let jobs = sign_request.jobs();
     if signatures.len() != jobs.count() {
         return Err(Reason::Bug.into());
     }
     let verified = |(job, signature): (&Job, &Signature)| {
-        let (root, merkle_root) = (&record.public_key, job.to_sign.merkle_root());
+        let root = &record.public_key;
+        let merkle_root = job.to_sign.merkle_root();
         let key = derive_output(record.scheme, root, &record.chain_code, &job.path, merkle_root).ok()?.public_key;
         let verifies = verify(record.scheme, &key, job.to_sign.message(), signature);
         verifies.then(|| JobResult::new(job, key, signature_to_wire(signature)))

@@ -128,7 +128,8 @@ pub fn admit_retirement(
 impl ClearedPermit<RetirementRequest> {
     /// The vote body, which is the same on every node that permits the request.
     pub fn vote(&self) -> RetirementVote {
-        let (operation, intent) = (self.operation(), self.intent());
+        let operation = self.operation();
+        let intent = self.intent();
         RetirementVote {
             cluster: operation.cluster.clone(),
             key: intent.key.clone(),
@@ -146,7 +147,8 @@ impl ClearedPermit<RetirementRequest> {
     /// it after a rejection or cancellation, and a later cancellation sees that the vote may already have been sent.
     pub fn sign_vote(&self, boot: &BootIdentity, now: UnixMillis) -> (SignedMessage, WriteBatch) {
         let vote = self.vote();
-        let (message, body) = (vote.sign(boot.key(), boot.cert()), vote.to_bytes());
+        let message = vote.sign(boot.key(), boot.cert());
+        let body = vote.to_bytes();
         let attempt = AttemptId { tenant: vote.tenant, request: vote.request_id, attempt: Attempt(1) };
         // The rows hold the unsigned bytes, so that the node can repeat its vote with the boot key of a later start.
         let mut writes = vec![

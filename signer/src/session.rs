@@ -99,8 +99,11 @@ impl Failure {
         now: UnixMillis,
     ) -> Self {
         let name = |party| members.name(party);
-        let (refusal, culprits, missing) = (error.refusal(name), error.culprits(name), error.missing());
-        let (what, culprit) = (refusal.reason.as_str().into(), culprits.first().cloned());
+        let refusal = error.refusal(name);
+        let culprits = error.culprits(name);
+        let missing = error.missing();
+        let what = refusal.reason.as_str().into();
+        let culprit = culprits.first().cloned();
         batch.log_entries.push(
             boot.log_entry(
                 now,

@@ -66,7 +66,8 @@ impl ChangeShares {
                 join_names(signers)
             ));
         }
-        let (repaired, before) = (self.repaired(), &self.facts.before);
+        let repaired = self.repaired();
+        let before = &self.facts.before;
         if let Some(unknown_node) = repaired.iter().find(|node| !before.nodes.contains(node)) {
             return range_error(format!(
                 "{unknown_node} is not a holder of this key ({before}); use a reshare to add it"

@@ -84,7 +84,8 @@ impl SignSession {
 
     fn new(start: SignInputs, (hellos, actions): (Hellos, Vec<Action<SignResult>>)) -> (Self, Vec<Action<SignResult>>) {
         let stage = Stage::Hello(hellos);
-        let (early_messages, early_voter_responses) = (EarlyMessages::default(), Vec::new());
+        let early_messages = EarlyMessages::default();
+        let early_voter_responses = Vec::new();
         (
             Self {
                 start,
@@ -249,7 +250,8 @@ impl SignSession {
         if their_echo != *echo {
             return Err(SessionError::Mismatch { stage: "offline" });
         }
-        let (session, echo) = (*session, *echo);
+        let session = *session;
+        let echo = *echo;
         match machine.message(&self.start.share, party, bytes, rng).map_err(SessionError::Fault)? {
             Progress::Wait(out) => Ok(self.start.members.wrap_protocol_messages(&echo, out)),
             Progress::Done(out, presignatures) => {

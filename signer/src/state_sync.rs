@@ -90,7 +90,8 @@ impl SyncProgress {
     /// # Errors
     /// As [`SyncProgress::read`].
     pub fn for_new_machine(store: &dyn Store, roster: &Roster, me: &NodeName) -> Result<Self, Refusal> {
-        let (quorum, rows) = (quorum::sync_sources(roster, me).ok_or(Reason::Tampered)?, store.sync_sources()?);
+        let quorum = quorum::sync_sources(roster, me).ok_or(Reason::Tampered)?;
+        let rows = store.sync_sources()?;
         let row = |name: &NodeName| {
             rows.iter()
                 .find(|row| row.sync_source == *name)

@@ -334,7 +334,10 @@ pub(crate) fn creation(spec: &DomainSpec) -> PolicyAction<'_> {
         Reversibility::Reversible { uses, .. } => uses,
         Reversibility::OneWay => None,
     };
-    let (home, reuse, life_s, brands) = (&spec.home, spec.reuse, spec.life_s, &spec.brands);
+    let home = &spec.home;
+    let reuse = spec.reuse;
+    let life_s = spec.life_s;
+    let brands = &spec.brands;
     let settings = DomainDetail::Settings { home, reuse, uses, life_s, brands };
     PolicyAction::ManageDomain(domain_facts(spec, "create", ""), settings)
 }

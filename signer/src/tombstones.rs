@@ -104,7 +104,8 @@ impl KeyPage {
             [] => None,
             cursor => Some(decode(cursor).ok_or_else(|| Refusal::malformed("after"))?.reserved_id),
         };
-        let (mut tombstones, mut last) = (Vec::new(), None);
+        let mut tombstones = Vec::new();
+        let mut last = None;
         for row in store.list_tombstones(after.as_ref().map(|id| (&id.tenant, &id.request)), rows)? {
             tombstones.extend(is_signature_with(&row, key).then(|| encode(&row)));
             last = Some(row);

@@ -34,7 +34,8 @@ impl Operation for VetoParams {
 impl ClearedPermit<VetoParams> {
     /// Makes the veto.
     pub fn veto(self, boot: &BootIdentity, now: UnixMillis) -> SignedVeto {
-        let (cluster, intent) = (boot.cluster.clone(), self.verified().digest());
+        let cluster = boot.cluster.clone();
+        let intent = self.verified().digest();
         let veto = BundleVeto { cluster, bundle: self.operation().bundle, intent, time: now };
         SignedVeto { issued_by: boot.node.clone(), message: veto.sign(boot.key(), boot.cert()), veto }
     }

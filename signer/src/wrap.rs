@@ -199,7 +199,8 @@ fn plan(
             let wrapped = check_wrapped(blob, &bytes, kek)?;
             let version = wrapping_version(kek, *version)?;
             let bytes = usize::from(wrapped.label.bytes);
-            let (from, to) = (params(&wrapped.label), label(version, bytes));
+            let from = params(&wrapped.label);
+            let to = label(version, bytes);
             let job = Job::Reencrypt { sealed: wrapped.sealed, from, to: params(&to) };
             let from = Some(wrapped.label.number);
             Ok(WrapPlan { job, label: to, from })

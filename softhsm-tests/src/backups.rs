@@ -65,12 +65,14 @@ fn assert_no_extractable_keys(token: &TestHsm) {
 }
 
 pub fn secret_keys_are_restored_from_backups_on_both_hsms<K: Kind>(dir: &Path) {
-    let (first, second, recovery) = (TestHsm::create::<K>(dir), second_hsm::<K>(dir), RecoveryKey::new());
+    let first = TestHsm::create::<K>(dir);
+    let second = second_hsm::<K>(dir);
+    let recovery = RecoveryKey::new();
     provision_pair(first.config(), second.config()).unwrap();
     let pair = HsmPair::connect(config(&first), config(&second)).unwrap();
     let vault = [VaultKey::Wrapping(kek(2)), VaultKey::Index(INDEX)];
-    let (kek_backup, params) =
-        (recovery.create(&pair, HomeKey::Kek(kek(1))).unwrap(), SealParams { kek: kek(1), aad: vec![1] });
+    let kek_backup = recovery.create(&pair, HomeKey::Kek(kek(1))).unwrap();
+    let params = SealParams { kek: kek(1), aad: vec![1] };
     let backups = vault.map(|key| recovery.create(&pair, HomeKey::Vault(key)).unwrap());
     assert!(matches!(recovery.create(&pair, HomeKey::Kek(kek(1))), Err(HsmError::KeyExists { .. })));
     assert_no_extractable_keys(&first);
@@ -103,8 +105,11 @@ pub fn secret_keys_are_restored_from_backups_on_both_hsms<K: Kind>(dir: &Path) {
 }
 
 pub fn signing_key_is_restored_on_another_hsm_or_reported_as_not_exportable<K: Kind>(dir: &Path) {
-    let (first, second, recovery) = (TestHsm::create::<K>(dir), second_hsm::<K>(dir), RecoveryKey::new());
-    let (old, new) = (provision_and_connect(&first), provision_and_connect(&second));
+    let first = TestHsm::create::<K>(dir);
+    let second = second_hsm::<K>(dir);
+    let recovery = RecoveryKey::new();
+    let old = provision_and_connect(&first);
+    let new = provision_and_connect(&second);
     for (n, &scheme) in (1..).zip(K::SCHEMES) {
         let id = ObjectId([n; 16]);
         match recovery.create(&old, HomeKey::Signing(id, scheme)) {
@@ -132,7 +137,8 @@ pub fn signing_key_is_restored_on_another_hsm_or_reported_as_not_exportable<K: K
 }
 
 pub fn failed_creation_leaves_no_extractable_key<K: Kind>(dir: &Path) {
-    let ((token, faults), recovery) = (Faults::token::<K>(dir), RecoveryKey::new());
+    let (token, faults) = Faults::token::<K>(dir);
+    let recovery = RecoveryKey::new();
     faults.clear();
     let hsm = provision_and_connect(&token);
     for call in ["C_WrapKey", "C_UnwrapKey"] {
@@ -146,9 +152,11 @@ pub fn failed_creation_leaves_no_extractable_key<K: Kind>(dir: &Path) {
 }
 
 pub fn luna_in_fips_mode_backs_up_and_restores_a_kek<K: Kind>(dir: &Path) {
-    let ((token, faults), recovery) = (Faults::token::<K>(dir), RecoveryKey::new());
+    let (token, faults) = Faults::token::<K>(dir);
+    let recovery = RecoveryKey::new();
     faults.set("device luna-7-fips");
-    let (hsm, params) = (provision_and_connect(&token), SealParams { kek: kek(1), aad: vec![1] });
+    let hsm = provision_and_connect(&token);
+    let params = SealParams { kek: kek(1), aad: vec![1] };
     let backup = recovery.create(&hsm, HomeKey::Kek(kek(1))).unwrap();
     let blob = wait(hsm.wrap(params.clone(), secret(b"data key"))).unwrap();
     wait(hsm.destroy_kek(kek(1))).unwrap();

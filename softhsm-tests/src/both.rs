@@ -87,9 +87,11 @@ fn import(session: &Session, value: &[u8; 32], usage: &[Attribute]) -> ObjectHan
 pub fn each_module_decrypts_and_unwraps_the_output_of_the_other<A: Kind, B: Kind>(dir: &Path) {
     let modules = [Module::new::<A>(dir), Module::new::<B>(dir)];
     for (from, to) in [(0, 1), (1, 0)] {
-        let (from, to) = (&modules[from], &modules[to]);
+        let from = &modules[from];
+        let to = &modules[to];
         for length in [0, 1, 31, 32, 4096] {
-            let (iv, plain) = ([length as u8; 12], vec![0x5a; length]);
+            let iv = [length as u8; 12];
+            let plain = vec![0x5a; length];
             let sealed = from.seal(iv, &plain);
             assert_eq!(sealed, to.seal(iv, &plain));
             assert_eq!(to.open(iv, AAD, &sealed), Some(plain));

@@ -77,7 +77,8 @@ pub fn large_share_uses_a_data_key_and_the_old_format_still_decrypts<K: Kind>(di
     }
 
     // Encrypt the whole share in the HSM, as the released version does.
-    let (session, mut iv) = (token.extra_session(), [9; 12]);
+    let session = token.extra_session();
+    let mut iv = [9; 12];
     let digest = TaggedHash::new("tally/v1/sealed").field(b"aad").field(&plain).finish().0;
     let gcm = Mechanism::AesGcm(GcmParams::new(&mut iv, b"aad", 128.into()).unwrap());
     let whole =
@@ -237,8 +238,9 @@ pub fn s_4_4_key_with_wrong_attributes_is_rejected<K: Kind>(dir: &Path) {
         let template: Vec<_> = common.iter().chain(more).cloned().collect();
         session.generate_key(&Mechanism::AesKeyGen, &template).unwrap()
     };
-    let (protected, unmodifiable, no_wrap) =
-        (Attribute::Extractable(false), Attribute::Modifiable(false), Attribute::Wrap(false));
+    let protected = Attribute::Extractable(false);
+    let unmodifiable = Attribute::Modifiable(false);
+    let no_wrap = Attribute::Wrap(false);
     let own_label = "tally-sealing";
     let bad: [(&[u8], &str, [Attribute; 3], &str); 5] = [
         (
@@ -294,7 +296,8 @@ pub fn lost_login_is_renewed_transparently<K: Kind>(dir: &Path) {
 }
 
 pub fn serial_number_selects_between_hsms_with_the_same_label<K: Kind>(dir: &Path) {
-    let (first, second) = (TestHsm::create::<K>(dir), TestHsm::create::<K>(dir));
+    let first = TestHsm::create::<K>(dir);
+    let second = TestHsm::create::<K>(dir);
     assert_ne!(first.serial, second.serial);
     let without = Config { token_serial: None, ..first.config() };
     assert!(connect_error(without).contains("more than one HSM has label `node-1`"));
@@ -368,7 +371,8 @@ pub fn concurrent_encryption_works_while_keys_are_created_and_destroyed<K: Kind>
     let next = AtomicU8::new(0);
     std::thread::scope(|scope| {
         for thread in 0..16_u8 {
-            let (hsm, next) = (&hsm, &next);
+            let hsm = &hsm;
+            let next = &next;
             scope.spawn(move || {
                 for _ in 0..ROUNDS {
                     let key = if thread < 3 { thread } else { 0xff };

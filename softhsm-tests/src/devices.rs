@@ -96,7 +96,8 @@ fn exercise_node_keys(token: &TestHsm, capabilities: &str) -> (Pkcs11Hsm, Vec<u8
     }
     let shares = sealed_by_all_workers(&hsm);
     assert_handles_are_per_session(token);
-    let (signing, scheme) = (ObjectId([1; 16]), ExactHsmScheme::EcdsaSecp256k1);
+    let signing = ObjectId([1; 16]);
+    let scheme = ExactHsmScheme::EcdsaSecp256k1;
     let public = wait(hsm.create_signing_key(signing, scheme)).unwrap();
     let edwards = wait(hsm.create_signing_key(ObjectId([2; 16]), ExactHsmScheme::Ed25519));
     assert!(matches!(edwards, Err(HsmError::Unsupported { .. })), "{edwards:?}");
@@ -150,7 +151,8 @@ fn device_session(token: &TestHsm) -> cryptoki::session::Session {
 
 /// Checks that the emulation is as strict as the device: one handle value means different keys in two sessions.
 fn assert_handles_are_per_session(token: &TestHsm) {
-    let (one, other) = (device_session(token), device_session(token));
+    let one = device_session(token);
+    let other = device_session(token);
     let id = |n| [Attribute::Id(sealing_key_id(n).0.to_vec())];
     let handle = one.find_objects(&id(0)).unwrap()[0];
     other.find_objects(&id(1)).unwrap();

@@ -153,7 +153,8 @@ pub fn s_4_3_ivs_are_unique_across_keys_and_restarts<K: Kind>(dir: &Path) {
     wait(hsm.create_kek(kek(1))).unwrap();
     wait(hsm.create_sealing_key(SealingKeyId([2; 16]))).unwrap();
     hsm.shutdown();
-    let (mut ivs, mut prefixes) = (HashSet::new(), HashSet::new());
+    let mut ivs = HashSet::new();
+    let mut prefixes = HashSet::new();
     for start in 1..=5 {
         let hsm = Pkcs11Hsm::connect(token.config()).unwrap();
         for _ in 0..100 {

@@ -16,7 +16,8 @@ pub fn externally_deleted_keys_are_not_found_and_the_hsm_stays_usable<K: Kind>(d
     const NAME: &str = "externally_deleted_keys_are_not_found_and_the_hsm_stays_usable";
     let (token, hsm) = TestHsm::ready::<K>(dir);
     let params = || SealParams { kek: KekId([2; 16]), aad: vec![] };
-    let (sealing, signing) = (SealingKeyId([1; 16]), ObjectId([3; 16]));
+    let sealing = SealingKeyId([1; 16]);
+    let signing = ObjectId([3; 16]);
     wait(hsm.create_sealing_key(sealing)).unwrap();
     wait(hsm.create_kek(params().kek)).unwrap();
     wait(hsm.create_signing_key(signing, ExactHsmScheme::EcdsaP256)).unwrap();

@@ -68,11 +68,13 @@ pub fn hung_call_times_out_and_other_calls_are_served<K: Kind>(dir: &Path) {
 
 pub fn sessions_closed_under_concurrent_calls_are_reopened<K: Kind>(dir: &Path) {
     let (token, faults, hsm, blob) = setup::<K>(dir, WAIT_TIMEOUT);
-    let (slot, end) = (token.raw().1.id(), Instant::now() + Duration::from_secs(2));
+    let slot = token.raw().1.id();
+    let end = Instant::now() + Duration::from_secs(2);
     faults.set(&format!("C_Sign close_all={slot}"));
     std::thread::scope(|scope| {
         for thread in 0..8 {
-            let (hsm, blob) = (&hsm, &blob);
+            let hsm = &hsm;
+            let blob = &blob;
             scope.spawn(move || {
                 while Instant::now() < end {
                     let result = if thread == 0 {
@@ -134,7 +136,8 @@ pub fn breaker_opens_on_hsm_failure_and_closes_on_recovery<K: Kind>(dir: &Path) 
         "{status:?}"
     );
     // The HSM is probed in the background, with backoff.
-    let (before, started_at) = (faults.count("C_SignInit"), Instant::now());
+    let before = faults.count("C_SignInit");
+    let started_at = Instant::now();
     wait_until("three more tries", || faults.count("C_SignInit") >= before + 3);
     // An upper bound on the rate, which a slow machine cannot break.
     let tries = faults.count("C_SignInit") - before;
@@ -177,11 +180,13 @@ pub fn s_4_5_external_pin_change_affects_only_new_logins<K: Kind>(dir: &Path) {
 
 pub fn s_4_6_adapter_reconnects_after_an_hsm_outage<K: Kind>(dir: &Path) {
     let (_token, _faults, hsm, blob) = setup::<K>(dir, WAIT_TIMEOUT);
-    let (storage, away) = (K::storage(dir), dir.join("away"));
+    let storage = K::storage(dir);
+    let away = dir.join("away");
     std::fs::rename(&storage, &away).unwrap();
     for n in 0..10 {
         // An unreachable key must not be reported as missing.
-        let (read, created) = (decrypt(&hsm, &blob), wait(hsm.create_sealing_key(SealingKeyId([9; 16]))));
+        let read = decrypt(&hsm, &blob);
+        let created = wait(hsm.create_sealing_key(SealingKeyId([9; 16])));
         assert!(matches!(created, Err(HsmError::Device { .. } | HsmError::Down { .. })), "{n}: {created:?}");
         let away = matches!(read, Err(HsmError::Device { .. } | HsmError::Down { .. }));
         assert!(away || (K::READS_WITHOUT_STORAGE && read.is_ok()), "{n}: {read:?}");

@@ -291,7 +291,9 @@ pub fn failover_under_load_loses_only_calls_that_had_started<K: Kind>(dir: &Path
         ("C_EncryptInit rv=0x5\nC_DecryptInit rv=0x5\nC_SignInit rv=0x5\nC_OpenSession rv=0x5", false),
         ("C_Encrypt hang\nC_Decrypt hang", true),
     ] {
-        let (stop, done, lost) = (AtomicBool::new(false), AtomicU32::new(0), Mutex::new(Vec::new()));
+        let stop = AtomicBool::new(false);
+        let done = AtomicU32::new(0);
+        let lost = Mutex::new(Vec::new());
         std::thread::scope(|scope| {
             for _ in 0..CALLERS {
                 scope.spawn(|| {

@@ -69,7 +69,8 @@ pub fn replicated_token_domain_keys_work_on_both_hsms<K: Kind>(dir: &Path) {
         replicated_key(&pair, VaultKey::Wrapping(kek(n)));
     }
     let strict = StrictKey { kek: kek(1), wrapped: wait(pair.create_strict_key(kek(1))).unwrap() };
-    let (before, ciphertext) = (fingerprints(&pair).unwrap(), encrypt_row(&pair, &strict));
+    let before = fingerprints(&pair).unwrap();
+    let ciphertext = encrypt_row(&pair, &strict);
     assert!(before[0] != before[1]);
 
     faults.set("* rv=0x30");
@@ -88,7 +89,8 @@ pub fn replicated_token_domain_keys_work_on_both_hsms<K: Kind>(dir: &Path) {
     check_decrypts(&pair, &rewrapped_key, &standby_ciphertext).unwrap();
     drop(pair);
 
-    let (primary, standby) = (connect_as(&first, Role::Primary).unwrap(), connect_as(&second, Role::Standby).unwrap());
+    let primary = connect_as(&first, Role::Primary).unwrap();
+    let standby = connect_as(&second, Role::Standby).unwrap();
     for hsm in [&primary, &standby] {
         assert_eq!(fingerprints(hsm).unwrap(), before);
         check_decrypts(hsm, &rewrapped_key, &ciphertext).unwrap();

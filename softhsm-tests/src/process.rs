@@ -93,7 +93,8 @@ fn run_action<K: Kind>(action: &str) {
     let context = Pkcs11::new(&token.real).unwrap();
     context.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK)).unwrap();
     let (context, slot) = token.raw();
-    let (pin, other) = (AuthPin::new(PIN.into()), AuthPin::new("another pin".into()));
+    let pin = AuthPin::new(PIN.into());
+    let other = AuthPin::new("another pin".into());
     let open = || context.open_rw_session(slot).unwrap();
     match action {
         "wrong-pin" => assert!(open().login(UserType::User, Some(&other)).is_err()),
@@ -148,7 +149,8 @@ pub fn fork(child: impl FnOnce() -> bool) -> bool {
         pid => pid,
     };
     assert!(child > 0, "no fork");
-    let (mut status, deadline) = (0, Instant::now() + WAIT_TIMEOUT);
+    let mut status = 0;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     // SAFETY: `status` is valid for writing one integer.
     while unsafe { libc::waitpid(child, &raw mut status, libc::WNOHANG) } != child {
         if Instant::now() >= deadline {
@@ -188,7 +190,8 @@ fn exit_successfully() -> ! {
 
 fn assert_success(child: Child, what: &str) {
     let output = child.wait_with_output().unwrap();
-    let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let out = String::from_utf8_lossy(&output.stdout);
+    let err = String::from_utf8_lossy(&output.stderr);
     let passed = output.status.success() && out.lines().any(|line| line.ends_with(SUCCESS_MARKER));
     assert!(passed, "{what}: {}\n{out}\n{err}", output.status);
 }

@@ -46,7 +46,8 @@ pub fn every_signing_key_fault_gives_a_typed_error_and_recovers<K: Kind>(dir: &P
     let slot = token.raw().1.id();
     // Key pair generation has a long timeout, so hung calls are tested with other operations.
     for (n, fault) in (1_u8..).zip(fault_rules_for(&call, slot)).filter(|(_, fault)| !fault.starts_with("hang")) {
-        let (label, new_key_id) = (format!("{call} {fault}"), ObjectId([n; 16]));
+        let label = format!("{call} {fault}");
+        let new_key_id = ObjectId([n; 16]);
         // Sessions are opened and inspected only after one is lost.
         let session_loss_rule = if ["C_GetSessionInfo", "C_OpenSession"].contains(&call.as_str()) {
             format!("C_SignInit close_all={slot} count=1\n")
@@ -54,7 +55,8 @@ pub fn every_signing_key_fault_gives_a_typed_error_and_recovers<K: Kind>(dir: &P
             String::new()
         };
         faults.set(&format!("{session_loss_rule}{call} {fault}\n"));
-        let (signed, created) = (sign(&hsm, EXISTING_KEY), create(&hsm, new_key_id));
+        let signed = sign(&hsm, EXISTING_KEY);
+        let created = create(&hsm, new_key_id);
         assert!(faults.count(&call) > 0, "{label}: the fault was not triggered");
         for error in [signed.as_ref().err(), created.as_ref().err()] {
             assert!(error.is_none_or(is_acceptable), "{label}: {error:?}");

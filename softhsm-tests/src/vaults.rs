@@ -86,7 +86,9 @@ pub fn fingerprints_depend_only_on_input_and_key<K: Kind>(dir: &Path) {
 pub fn rows_decrypt_only_with_their_own_key_and_aad<K: Kind>(dir: &Path) {
     let keys = [VaultKey::Wrapping(kek(1)), VaultKey::Wrapping(kek(2))];
     let (token, hsm) = hsm_with_keys::<K>(dir, &keys);
-    let (key, other, other_kek_key) = (new_strict_key(&hsm, 1), new_strict_key(&hsm, 1), new_strict_key(&hsm, 2));
+    let key = new_strict_key(&hsm, 1);
+    let other = new_strict_key(&hsm, 1);
+    let other_kek_key = new_strict_key(&hsm, 2);
     let ciphertexts = encrypt_rows(&hsm, &key, &[(b"row 1", b"4111111111111111"), (b"row 2", b"4111111111111111")]);
     assert_ne!((ciphertexts[0].iv, &ciphertexts[0].ciphertext), (ciphertexts[1].iv, &ciphertexts[1].ciphertext));
     assert_eq!(ciphertexts[0].ciphertext.len(), 16 + 16);
@@ -128,7 +130,8 @@ pub fn rows_decrypt_only_with_their_own_key_and_aad<K: Kind>(dir: &Path) {
 
 pub fn destroyed_or_discarded_data_keys_are_removed_from_all_sessions<K: Kind>(dir: &Path) {
     let (token, hsm) = hsm_with_keys::<K>(dir, &[VaultKey::Wrapping(kek(1)), VaultKey::Wrapping(kek(2))]);
-    let (key, surviving_key) = (new_strict_key(&hsm, 1), new_strict_key(&hsm, 2));
+    let key = new_strict_key(&hsm, 1);
+    let surviving_key = new_strict_key(&hsm, 2);
     let ciphertexts = encrypt_rows(&hsm, &key, &[(b"a", b"x")]);
     let surviving_rows = encrypt_rows(&hsm, &surviving_key, &[(b"a", b"y")]);
     // Every worker has the key in a session of its own.

@@ -71,7 +71,8 @@ pub fn gcm_matches_the_mcgrew_viega_vectors<K: Kind>(dir: &Path) {
             Attribute::Value(bytes(&case.key)),
         ];
         let key = session.create_object(&template).unwrap();
-        let (aad, plain) = (bytes(case.aad), bytes(&case.plain));
+        let aad = bytes(case.aad);
+        let plain = bytes(&case.plain);
         let sealed = [bytes(&case.cipher), bytes(case.tag)].concat();
         let iv = bytes(&case.iv);
         let encrypted = {

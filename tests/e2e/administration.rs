@@ -25,7 +25,8 @@ use generator::{EPISODES, generate};
 use std::time::{Duration, Instant};
 
 async fn run_seed(seed: u64) {
-    let (start, history) = (Instant::now(), generate(seed, EPISODES));
+    let start = Instant::now();
+    let history = generate(seed, EPISODES);
     let mut site = site::Site::start(&history, &programs::path("tallyd")).await;
     if let Err(violation) = runner::run(&mut site, &history).await {
         panic!("seed {seed}: {violation}");

@@ -126,8 +126,8 @@ async fn approvals_survive_restarts_but_not_a_bundle_change() {
     let mut cluster = Cluster::prepare(3).with_edition(1).started().await;
     let client = cluster.client("payouts-1");
     let board = create_board(&client).await;
-    let (retained, recreated) =
-        (submit_pending(&client, board_message("kept")).await, submit_pending(&client, board_message("anew")).await);
+    let retained = submit_pending(&client, board_message("kept")).await;
+    let recreated = submit_pending(&client, board_message("anew")).await;
     for intent in [&retained, &recreated] {
         submit_approval(&cluster.at(0), intent.request_id(), "alice").await.unwrap();
         for i in 0..3 {

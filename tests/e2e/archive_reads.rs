@@ -27,7 +27,9 @@ struct Answers {
 }
 
 async fn answers(cluster: &Cluster, size: u64, requests: &[RequestId], draft: &[u8]) -> Answers {
-    let (client, mut entries, mut explanations) = (cluster.at(0), Vec::new(), Vec::new());
+    let client = cluster.at(0);
+    let mut entries = Vec::new();
+    let mut explanations = Vec::new();
     client.read_log(size, |entry| entries.push(entry)).await.unwrap();
     for id in requests {
         explanations.push(client.explain(*id).await.unwrap());
@@ -65,7 +67,8 @@ async fn a_dropped_log_gives_the_same_answers_and_only_old_questions_need_the_ar
     let draft = admins::sign_first(&cluster, 30 * 86_400_000).bytes();
     cluster.enable_archive(0, None);
     start(&mut cluster, &[0, 1, 2]).await;
-    let (client, mut requests) = (cluster.at(0), Vec::new());
+    let client = cluster.at(0);
+    let mut requests = Vec::new();
     create_hot(&client).await;
     create_hsm(&client, "bank", &in_hsm_of(0, HsmScheme::EcdsaSecp256k1, Purpose::Transaction)).await.unwrap();
     let file = || RequestParams::sign_payment(key("bank"), payroll(300, 1).into_bytes());
@@ -100,7 +103,8 @@ async fn a_dropped_log_gives_the_same_answers_and_only_old_questions_need_the_ar
     cluster.stop(0);
     cluster.unmount_archive(0);
     std::fs::remove_dir_all(cluster.nodes[0].dir.join("data/console")).unwrap();
-    let (receiver, signed) = (Receiver::start(None).await, "events = [\"request.signed\"]");
+    let receiver = Receiver::start(None).await;
+    let signed = "events = [\"request.signed\"]";
     let from_start = receiver.webhook("all", &format!("{signed}\nsince = \"beginning\""));
     sinks::configure(&cluster, 0, &(receiver.webhook("live", signed) + &from_start));
     start(&mut cluster, &[0]).await;

@@ -40,7 +40,8 @@ async fn meet_without_archive(cluster: &mut Cluster) {
 
 /// Makes node 1 drop its log, and waits until node 2 knows a later position.
 async fn drop_log(cluster: &Cluster) {
-    let (dropped, store) = (cluster.drop_log(0).await.cast_signed(), database(cluster, 1));
+    let dropped = cluster.drop_log(0).await.cast_signed();
+    let store = database(cluster, 1);
     let sql = "SELECT count(*) > 0 FROM peer_head WHERE node = 'node-1' AND size > ?1";
     wait_until("node 2 follows", async || store.query_row(sql, [dropped], |row| row.get(0)).unwrap()).await;
 }
@@ -53,7 +54,9 @@ async fn a_missing_archive_is_no_rollback_for_a_peer_that_was_away_or_restored()
     create_fast(&cluster.at(0)).await;
     wait_until_proven(&cluster).await;
     cluster.stop(2);
-    let (data, backup, known) = (cluster.nodes[2].dir.join("data"), cluster.file("backup"), proven_size(&cluster));
+    let data = cluster.nodes[2].dir.join("data");
+    let backup = cluster.file("backup");
+    let known = proven_size(&cluster);
     copy(&data, &backup);
     drop_log(&cluster).await;
 
@@ -85,7 +88,8 @@ async fn a_missing_archive_is_no_rollback_for_a_peer_that_was_away_or_restored()
 
 fn changes_to_the_dropped_part_prevent_a_start(cluster: &mut Cluster) {
     cluster.stop(0);
-    let (data, intact) = (cluster.nodes[0].dir.join("data"), cluster.file("intact"));
+    let data = cluster.nodes[0].dir.join("data");
+    let intact = cluster.file("intact");
     copy(&data, &intact);
     for (change, message) in [
         ("UPDATE tree_hash SET hash = zeroblob(32)", "do not match its signed checkpoint"),
@@ -108,7 +112,8 @@ async fn a_missing_archive_only_defers_the_detection_of_a_rollback_and_never_und
     start(&mut cluster, &[0, 1, 2]).await;
     create_fast(&cluster.at(0)).await;
     cluster.stop(1);
-    let (data, backup) = (cluster.nodes[0].dir.join("data"), cluster.file("backup"));
+    let data = cluster.nodes[0].dir.join("data");
+    let backup = cluster.file("backup");
     cluster.set_paused(0, true);
     copy(&data, &backup);
     cluster.set_paused(0, false);

@@ -75,7 +75,8 @@ async fn edition_2_only_copies_and_a_dry_run_changes_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sinks_and_pending_requests_hold_a_drop_back() {
-    let (mut cluster, receiver) = (prepare(Some("1s"), None), Receiver::start(None).await);
+    let mut cluster = prepare(Some("1s"), None);
+    let receiver = Receiver::start(None).await;
     receiver.set_response("ledger", ScriptedResponse::Status(503));
     sinks::configure(&cluster, 0, &receiver.webhook("ledger", "events = [\"request.waiting\"]"));
     start(&mut cluster).await;

@@ -30,7 +30,8 @@ async fn three_concurrent_leaders_produce_one_signature_per_request() {
     for round in 1..=4u8 {
         let intent = client.sign_intent(message_params("race").request_id(RequestId([round; 16]))).unwrap();
         let racers = (0..6).map(|i| {
-            let (client, intent) = (cluster.client("payouts-1").rotated(i), intent.clone());
+            let client = cluster.client("payouts-1").rotated(i);
+            let intent = intent.clone();
             tokio::spawn(async move { client.sign(&intent).await.unwrap() })
         });
         let results = futures_util::future::join_all(racers).await;

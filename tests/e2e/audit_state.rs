@@ -45,7 +45,9 @@ impl Auditor {
     }
 
     fn verify(&self, logs: &str, bundle: &str, state: Option<&str>) -> (Option<i32>, Value) {
-        let (logs, bundle, state) = (self.path(logs), self.path(bundle), state.map(|state| self.path(state)));
+        let logs = self.path(logs);
+        let bundle = self.path(bundle);
+        let state = state.map(|state| self.path(state));
         let mut args = vec!["audit", "verify", &logs, "--bundle", &bundle];
         args.extend(state.iter().flat_map(|state| ["--state", state]));
         tally_json(&self.cluster, &args)
@@ -113,7 +115,8 @@ impl Observer for Crashes {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_resumed_audit_prints_what_a_full_one_prints() {
     let (cluster, first) = admins::start().await;
-    let (second, a) = (first.next(2, RESTRICTIVE, &[ALICE, CAROL]), Auditor { cluster, first });
+    let second = first.next(2, RESTRICTIVE, &[ALICE, CAROL]);
+    let a = Auditor { cluster, first };
     fs::write(a.path("second.bundle"), second.bytes()).unwrap();
     create_fast(&a.cluster.client("payouts-1")).await;
     a.sign_and_export("early").await;
@@ -141,7 +144,8 @@ async fn a_resumed_audit_prints_what_a_full_one_prints() {
     a.combine("uneven", &["early", "late", "early"]);
     a.assert_resumes("uneven", "state");
     let crashes = Crashes { state: a.path("state"), to_verify: Mutex::default() };
-    let (audit, logs) = (a.open(&crashes), tally_auditor::scan(a.logs("late"), &()).unwrap());
+    let audit = a.open(&crashes);
+    let logs = tally_auditor::scan(a.logs("late"), &()).unwrap();
     a.assert_refused("first.bundle", "state", "another audit");
     audit.run(&logs, Coverage::All, EXPORT_SLACK_MS, |outcome| outcome.map(drop)).unwrap().unwrap();
     assert_eq!(*crashes.to_verify.lock().unwrap(), Some(a.bytes("late") - a.bytes("uneven")), "only the new entries");

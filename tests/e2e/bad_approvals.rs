@@ -134,8 +134,9 @@ async fn s_2_2_13_leader_cannot_misrepresent_approvals() {
     let id = intent.request_id();
     let displayed = wait_for_verdicts(&cluster, 1, id, 0).await;
     let good = |approver: &str| build_verdict(&displayed, approver, Verdict::Approve);
-    let (alice, alice_2, bob) =
-        (signed(&good("alice"), "alice"), signed(&good("alice"), "alice-2"), signed(&good("bob"), "bob"));
+    let alice = signed(&good("alice"), "alice");
+    let alice_2 = signed(&good("alice"), "alice-2");
+    let bob = signed(&good("bob"), "bob");
     let forged = signed(&good("bob"), "stranger");
     let initiator = signed(&good("carol"), "carol");
     let stale = signed(&Approval { summary_digest: Digest([9; 32]), ..good("bob") }, "bob");

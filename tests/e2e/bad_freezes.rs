@@ -24,7 +24,8 @@ async fn invalid_freeze_and_unfreeze_requests_are_refused_with_a_reason() {
     assert_eq!(reason(client.unfreeze(&freezing).await), Reason::Malformed);
     assert_eq!(reason(client.sign(&freezing).await), Reason::Malformed);
     let mut intent = freezing.intent().clone();
-    (intent.request_id, intent.action) = (RequestId([3; 16]), Action::Unfreeze);
+    intent.request_id = RequestId([3; 16]);
+    intent.action = Action::Unfreeze;
     let mut service = FreezeServiceClient::new(raw::as_client(&cluster, 0).await);
     let request = v1::UnfreezeRequest { intent: Some(raw::signed(&cluster, &intent)) };
     assert_eq!(raw::reason_and_code(service.unfreeze(request).await).1, Reason::Malformed);

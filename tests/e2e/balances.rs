@@ -22,7 +22,8 @@ async fn nodes_keep_the_latest_summary_and_show_it_only_to_its_tenant() {
     let mut cluster = Cluster::prepare(3);
     cluster.set_client_tenant("globex-1", "globex", "[]");
     let mut cluster = cluster.started().await;
-    let (owner, stranger) = (cluster.client("payouts-1"), cluster.client("globex-1"));
+    let owner = cluster.client("payouts-1");
+    let stranger = cluster.client("globex-1");
     create_hot(&owner).await;
 
     let largest = (0..BALANCES_MAX).map(|n| balance("hot", &format!("T{n}"), Some("1234567.000001"))).collect();

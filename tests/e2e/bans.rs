@@ -25,7 +25,10 @@ pub struct Pair {
 impl Pair {
     pub async fn start(cluster: Cluster) -> Self {
         let file = |i: usize, name: &str| cluster.nodes[i].dir.join(name);
-        let (silent, cheat, full, dies) = (file(1, "silent"), file(1, "cheat"), file(0, "full"), file(0, "dies"));
+        let silent = file(1, "silent");
+        let cheat = file(1, "cheat");
+        let full = file(0, "full");
+        let dies = file(0, "dies");
         let mut pair = Self { cluster, silent, cheat, full, dies };
         (0..3).for_each(|i| pair.launch(i));
         pair.cluster.wait_all_serving().await;
@@ -125,7 +128,8 @@ async fn s_3_15_failed_check_aborts_all_sessions_with_the_peer_and_the_ban_persi
     sign(&pair.cluster.at(0), pay_later(0)).await.unwrap();
     pair.cluster.stop(2);
     sign(&pair.cluster.at(0), message_params("with the banned peer")).await.unwrap();
-    let (first, second) = (pair.cluster.at(0), pair.cluster.at(1));
+    let first = pair.cluster.at(0);
+    let second = pair.cluster.at(1);
     let (as_leader, as_member) = tokio::join!(sign(&first, pay_later(1)), sign(&second, pay_later(2)));
     assert!(as_leader.is_err() && as_member.is_err(), "a signature with a banned peer");
 

@@ -31,7 +31,8 @@ async fn cluster_signs_and_freezes_while_one_disk_hangs_and_the_node_recovers() 
     let public_key = create_fast(&cluster.at(0)).await;
     // The leader, a signer and a witness.
     for (i, fault) in [(0, DiskFault::HungWrites), (1, DiskFault::HungReads), (3, DiskFault::HungWrites)] {
-        let (disk, client) = (cluster.stall_disk(i, fault), cluster.client("payouts-1"));
+        let disk = cluster.stall_disk(i, fault);
+        let client = cluster.client("payouts-1");
         let intent = client.sign_intent(message_params("stalled")).unwrap();
         let signed = client.sign(&intent).await.unwrap();
         verify_ed25519(&public_key, b"stalled", &signed.signature);
@@ -63,7 +64,8 @@ async fn slow_disks_and_a_hang_within_a_session_cause_no_refusal() {
     create_fast(&cluster.at(0)).await;
 
     // The leader's disk hangs at its vote, when a member has already joined.
-    let (vote, client) = (cluster.pause_at(0, "vote.before"), cluster.client("payouts-1"));
+    let vote = cluster.pause_at(0, "vote.before");
+    let client = cluster.client("payouts-1");
     let hang = async {
         vote.wait_reached().await;
         let disk = cluster.stall_disk(0, DiskFault::HungWrites);
@@ -71,7 +73,8 @@ async fn slow_disks_and_a_hang_within_a_session_cause_no_refusal() {
         disk
     };
     let intent = client.sign_intent(message_params("interrupted")).unwrap();
-    let (first, mut first_call) = (cluster.at(0), None);
+    let first = cluster.at(0);
+    let mut first_call = None;
     let failover = async {
         let _disk = hang.await;
         client.sign(&intent).await.unwrap()

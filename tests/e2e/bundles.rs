@@ -9,7 +9,8 @@ async fn bundle_mismatch_error_names_both_digests_and_other_nodes_continue() {
     let mut cluster = Cluster::start().await;
     create_fast(&cluster.client("payouts-1")).await;
     cluster.kill(2);
-    let (common, own) = (cluster.dir.path().join("policy"), cluster.nodes[2].dir.join("policy"));
+    let common = cluster.dir.path().join("policy");
+    let own = cluster.nodes[2].dir.join("policy");
     std::fs::create_dir_all(own.join("lists")).unwrap();
     for file in ["bundle.toml", "assets.toml", "roster.toml", "policy.cedar", "groups.toml", "lists/vendors.txt"] {
         std::fs::copy(common.join(file), own.join(file)).unwrap();

@@ -94,7 +94,8 @@ async fn register_key_secrets(cluster: &Cluster, signed: &Signed, secrets: &mut 
     }
     let [(x1, s1), (x2, s2), ..] = shares[..] else { panic!("{} shares", shares.len()) };
     let whole = (s1 * x2 - s2 * x1) * (x2 - x1).invert().unwrap();
-    let (r, s) = (scalar(&signed.signature[..32]).unwrap(), scalar(&signed.signature[32..]).unwrap());
+    let r = scalar(&signed.signature[..32]).unwrap();
+    let s = scalar(&signed.signature[32..]).unwrap();
     let digest = scalar(&signed.signed_bytes).unwrap();
     let nonce = (digest + r * whole) * s.invert().unwrap();
     let point = (ProjectivePoint::GENERATOR * nonce).to_affine();
@@ -181,7 +182,8 @@ async fn s_3_1_no_secret_is_in_a_log_metric_trace_error_or_database() {
 /// A positive control: the search must find a secret written to a row through the database engine, or to a span through
 /// the exporter's protocol.
 async fn assert_leaks_are_detected(cluster: &Cluster, collector: &Collector, secrets: &Secrets) {
-    let (at, secret) = (cluster.dir.path().join("leaking.db"), secrets.sample());
+    let at = cluster.dir.path().join("leaking.db");
+    let secret = secrets.sample();
     std::fs::copy(cluster.nodes[0].dir.join("data/tally.db"), &at).unwrap();
     for form in encodings(secret) {
         let leaking = rusqlite::Connection::open(&at).unwrap();
@@ -207,7 +209,8 @@ fn memory(process: u32) -> Option<Vec<u8>> {
     let mut all = Vec::new();
     for line in maps.lines().filter(|line| line.contains(" rw-p ")) {
         let (from, to) = line.split_whitespace().next()?.split_once('-')?;
-        let (from, to) = (u64::from_str_radix(from, 16).ok()?, u64::from_str_radix(to, 16).ok()?);
+        let from = u64::from_str_radix(from, 16).ok()?;
+        let to = u64::from_str_radix(to, 16).ok()?;
         let mut chunk = vec![0; usize::try_from(to - from).ok()?];
         let read = memory.read_at(&mut chunk, from).unwrap_or(0);
         all.extend_from_slice(&chunk[..read]);

@@ -47,7 +47,8 @@ async fn launch(cluster: &mut Cluster) {
 
 /// Writes the configuration of a collector for the shop `tea`. `settings` are its first lines.
 fn configure(cluster: &Cluster, name: &str, settings: &str, domains: &str, origin: &str) -> PathBuf {
-    let (file, key) = (cluster.dir.path().join(name), cluster.clients["shop"].intent_key().verifying_key());
+    let file = cluster.dir.path().join(name);
+    let key = cluster.clients["shop"].intent_key().verifying_key();
     let shop = format!("name = \"tea\"\nkeys = [\"{key}\"]\ndomains = {domains}\norigins = [\"{origin}\"]\n");
     std::fs::write(&file, format!("profile = \"collector/profile.toml\"\n{settings}\n[[shop]]\n{shop}")).unwrap();
     file
@@ -115,7 +116,8 @@ fn http(address: &str, request: &str, headers: &str, body: &str) -> (u16, String
 fn submission_by(cluster: &Cluster, signer: &str, change: impl FnOnce(&mut Ticket)) -> Value {
     let mut ticket = Ticket::new(&format!("{URL}/shops/tea"), key(DOMAIN), "ada".parse().unwrap()).unwrap();
     change(&mut ticket);
-    let (nonce, ticket) = (hex::encode(rand::random::<[u8; 16]>()), ticket.sign(cluster.client(signer).profile()));
+    let nonce = hex::encode(rand::random::<[u8; 16]>());
+    let ticket = ticket.sign(cluster.client(signer).profile());
     json!({ "ticket": ticket.unwrap(), "nonce": nonce, "number": CANARY, "expiry": "2090-04", "cvv": CVV, "holder": "Ada" })
 }
 
@@ -131,7 +133,8 @@ fn with(body: &Value, field: &str, value: impl Into<Value>) -> Value {
 
 /// Charges Ada's card through the route that requires the CVV. Returns the error code, if there is one.
 async fn charge(cluster: &Cluster, token: &CardToken) -> Result<(), String> {
-    let (shop, amount) = (cluster.client("shop"), CardAmount::new(100, Currency::parse("EUR").unwrap()).unwrap());
+    let shop = cluster.client("shop");
+    let amount = CardAmount::new(100, Currency::parse("EUR").unwrap()).unwrap();
     let forward = Forward::new(key(DOMAIN), token.clone(), "pay-cvv".parse().unwrap());
     let signed = shop.sign_forward(forward.amount(amount).subject("ada".parse().unwrap()).value("reference", "1"));
     shop.forward(&signed.unwrap()).await.map(drop).map_err(|error| error.refused().unwrap().exact_reason().into())
@@ -149,7 +152,8 @@ async fn collector_stores_one_card_for_each_valid_ticket_and_refuses_everything_
         let settings = format!("listen = \"127.0.0.1:0\"\nurl = \"{URL}\"\n{more}");
         configure(&cluster, name, &settings, r#"["cards", "once", "shared"]"#, "https://tea.example.com")
     };
-    let (first, second) = (Collector::start(&config("1.toml", "")), Collector::start(&config("2.toml", "")));
+    let first = Collector::start(&config("1.toml", ""));
+    let second = Collector::start(&config("2.toml", ""));
     refuses_bad_requests_and_tickets(&cluster, &first);
     assert_eq!(search(&cluster.at(0), DOMAIN, CANARY).await.unwrap().tokens, []);
 
@@ -202,7 +206,8 @@ async fn collector_stores_one_card_for_each_valid_ticket_and_refuses_everything_
 }
 
 fn refuses_bad_requests_and_tickets(cluster: &Cluster, collector: &Collector) {
-    let (good, json) = (submission(cluster), "content-type: application/json\r\n");
+    let good = submission(cluster);
+    let json = "content-type: application/json\r\n";
     for (headers, body) in [
         ("content-type: text/plain\r\n", good.to_string()),
         (&format!("{json}origin: https://tea.example.com\r\n"), good.to_string()),
@@ -247,17 +252,20 @@ fn limits_attempts(collector: &Collector, trusts_proxy: bool) {
 }
 
 fn check_compares_a_tls_collector_with_its_manifest(cluster: &Cluster) {
-    let (root, address) = (cluster.dir.path(), format!("127.0.0.1:{}", ports::free()));
+    let root = cluster.dir.path();
+    let address = format!("127.0.0.1:{}", ports::free());
     cluster.authority.issue("spiffe://test/form").write(root, "form");
     let url = format!("https://{address}");
     let settings =
         format!("listen = \"{address}\"\nurl = \"{url}\"\ntls = {{ cert = \"form.pem\", key = \"form.key\" }}");
     let config = |name, origin| configure(cluster, name, &settings, "[\"cards\"]", origin);
-    let (served, other) = (config("tls.toml", "https://tea.example.com"), config("other.toml", "https://example.org"));
+    let served = config("tls.toml", "https://tea.example.com");
+    let other = config("other.toml", "https://example.org");
     assert!(tally_collect(&["serve", "--check-config", "--config"], &served).status.success());
     let mut collector = Collector::start(&served);
     let check = |config: &Path| {
-        let (manifest, ca) = (root.join("manifest.json"), root.join("ca.pem"));
+        let manifest = root.join("manifest.json");
+        let ca = root.join("ca.pem");
         std::fs::write(&manifest, tally_collect(&["manifest", "--config"], config).stdout).unwrap();
         let output = tally_collect(&["check", &url, "--ca", ca.to_str().unwrap(), "--manifest"], &manifest);
         (output.status.code(), stock::output_text(&output))

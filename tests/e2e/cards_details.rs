@@ -164,7 +164,9 @@ async fn domains_refuse_what_they_cannot_keep(client: &Client) {
 async fn stream_rows_have_details_but_no_cvv(client: &Client) {
     let call = Call::TokenizeMany { rows_max: 256, import: None };
     let intent = client.sign_intent(RequestParams::tokens(key("shared"), "", call)).unwrap();
-    let (mut stream, name, id) = (client.tokenize_many(&intent).await.unwrap(), "é".repeat(64), "I".repeat(64));
+    let mut stream = client.tokenize_many(&intent).await.unwrap();
+    let name = "é".repeat(64);
+    let id = "I".repeat(64);
     let longest = |n| (row(&nth_card(n)), expiring("2030-04").holder(&name).transaction_id(&id));
     let rows = (100..355).map(longest).chain([(row(CANARY), CardDetails::new().cvv(b"123"))]);
     stream.send_with_details(rows.collect()).await.unwrap();
@@ -204,7 +206,8 @@ async fn details_survive_rotations_and_a_restore() {
     (0..3).for_each(|i| cluster.launch(i, &[]));
     cluster.wait_all_serving().await;
 
-    let (client, mut cards) = (cluster.at(0), Vec::new());
+    let client = cluster.at(0);
+    let mut cards = Vec::new();
     for (domain, mode) in [("hybrid", hybrid()), ("strict", strict())] {
         create_domain(&client, &DomainSpec { reuse: Reuse::PerSubject, ..spec(domain, mode) }).await.unwrap();
         let details = expiring("2030-04").holder(HOLDER);

@@ -79,7 +79,8 @@ async fn check_pan_in_text_fields(cluster: &Cluster, client: &tally_client::Clie
         let request = v1::GetTokenRequest { intent: Some(forged) };
         assert_eq!(raw::reason_and_code(service.get_token(request).await.map(drop)).1, Reason::IntentSignature);
     }
-    let (id, salt) = (client.new_request_id().unwrap(), [7; 32]);
+    let id = client.new_request_id().unwrap();
+    let salt = [7; 32];
     let subject = tally_domain::Subject::parse(PAN_IN_TEXT).unwrap();
     let card = tally_tokenization::call::commitment(&salt, CANARY.as_bytes(), Some(&subject));
     let intent =
@@ -99,7 +100,8 @@ async fn check_pan_in_text_fields(cluster: &Cluster, client: &tally_client::Clie
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn mismatched_card_tokens_purposes_and_domains_are_refused_with_a_reason() {
     let cluster = Cluster::start().await;
-    let (client, reader) = (cluster.client("payouts-1"), cluster.client("reader"));
+    let client = cluster.client("payouts-1");
+    let reader = cluster.client("reader");
     create_domain(&client, &spec("cards", hybrid())).await.unwrap();
     create_domain(&client, &spec("others", hybrid())).await.unwrap();
     let token = tokenize(&client, "cards", CANARY).await.unwrap().token;
@@ -183,7 +185,8 @@ async fn one_way_domain_supports_search_but_not_reveal() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn card_number_enumeration_is_blocked() {
     let cluster = Cluster::start().await;
-    let (client, other) = (cluster.client("payouts-1"), cluster.client("payouts-2"));
+    let client = cluster.client("payouts-1");
+    let other = cluster.client("payouts-2");
     create_domain(&client, &spec("cards", hybrid())).await.unwrap();
     create_domain(&client, &DomainSpec { reuse: Reuse::Random, ..spec("free", hybrid()) }).await.unwrap();
     let neighbours = similar_cards(21);
@@ -223,7 +226,8 @@ async fn swapped_restored_or_edited_rows_are_reported_as_data_loss() {
         change(&client, name, DomainChange::Rotate(RotatedKey::Data)).await.unwrap();
         rotated(&client, name).await;
         rows(&mut cluster, |c| {
-            let (one, other) = (row_of(c, &tokens[1]), row_of(c, &tokens[2]));
+            let one = row_of(c, &tokens[1]);
+            let other = row_of(c, &tokens[2]);
             // Swap two rows, restore one from before the rotation under the current key version, and edit the metadata
             // of a fourth.
             put_row(c, &tokens[1], &other);

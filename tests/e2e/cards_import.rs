@@ -145,7 +145,8 @@ async fn import_resumes_after_node_and_cli_are_killed_and_reports_each_line_once
     let done = wait_for_exit(import(&cluster)).await;
     assert_eq!(done.status.code(), Some(1), "{}", String::from_utf8_lossy(&done.stderr));
 
-    let (out, rejects) = (output_lines(&cluster, "out.csv"), output_lines(&cluster, "rejects.csv"));
+    let out = output_lines(&cluster, "out.csv");
+    let rejects = output_lines(&cluster, "rejects.csv");
     assert_eq!(out.iter().map(|(line, _)| line).collect::<Vec<_>>(), cards.keys().collect::<Vec<_>>());
     for (line, token) in out.iter().step_by(997) {
         assert_eq!(search(&client, "cards", &cards[line]).await.unwrap().tokens, [CardToken::parse(token).unwrap()]);
@@ -154,8 +155,8 @@ async fn import_resumes_after_node_and_cli_are_killed_and_reports_each_line_once
     for ((line, why), (bad, card, wanted)) in rejects.iter().zip(INVALID_LINES) {
         assert!(*line == bad && why.starts_with(wanted) && !why.contains(card), "{line} {why}");
     }
-    let (deleted, of_one) =
-        (delete_subject(&client, "cards", "s-3").await.unwrap().deleted, subject_card_count(&cards, 3) as u64);
+    let deleted = delete_subject(&client, "cards", "s-3").await.unwrap().deleted;
+    let of_one = subject_card_count(&cards, 3) as u64;
     // With very many cards, the call may time out, and its retry counts only the remainder. No card is left in either
     // case.
     assert!(deleted == of_one || (lines() > 100_000 && deleted < of_one), "{deleted} of {of_one}");
@@ -169,7 +170,8 @@ async fn import_resumes_after_node_and_cli_are_killed_and_reports_each_line_once
     assert_eq!((document["rejected"].as_u64(), again.status.code()), (Some(INVALID_LINES.len() as u64), Some(1)));
     assert_eq!(output_lines(&cluster, "out.csv"), out);
     // A different input file is a different import. It must neither reuse nor overwrite existing files.
-    let (cards, other) = (cluster.dir.path().join("cards.csv"), format!("{}\n", nth_card(1)));
+    let cards = cluster.dir.path().join("cards.csv");
+    let other = format!("{}\n", nth_card(1));
     for text in [other.as_str(), other.trim_end()] {
         std::fs::write(&cards, text).unwrap();
         for files in [["out.csv", "rejects.csv"], ["cards.csv", "new.csv"], ["new.csv", "new.csv"]] {
@@ -192,7 +194,8 @@ async fn spreadsheet_imports_like_a_plain_file_unless_it_has_verification_codes(
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     create_domain(&client, &DomainSpec { reuse: Reuse::PerSubject, ..spec("cards", hybrid()) }).await.unwrap();
-    let (cards, card) = (cluster.dir.path().join("cards.csv"), nth_card(1));
+    let cards = cluster.dir.path().join("cards.csv");
+    let card = nth_card(1);
     let mut tokens = Vec::new();
     for (at, text) in [
         format!("{card},s-1\n"),
@@ -204,7 +207,8 @@ async fn spreadsheet_imports_like_a_plain_file_unless_it_has_verification_codes(
     {
         let marked: Vec<u8> = format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
         std::fs::write(&cards, if at == 2 { marked } else { text.clone().into_bytes() }).unwrap();
-        let (out, rejects) = (format!("out-{at}.csv"), format!("rejects-{at}.csv"));
+        let out = format!("out-{at}.csv");
+        let rejects = format!("rejects-{at}.csv");
         let done = wait_for_exit(import_into(&cluster, [&out, &rejects])).await;
         assert_eq!(done.status.code(), Some(0), "{}", String::from_utf8_lossy(&done.stderr));
         tokens.extend(output_lines(&cluster, &out).into_iter().map(|(_, token)| token));

@@ -63,7 +63,8 @@ async fn rotating_every_key_leaves_card_tokens_unchanged() {
             assert_all_readable(&client, name, &tokens, &cards).await;
         }
         let reported = wait_for_rotations(&client, name, false).await;
-        let (previous, current) = ("previous", "current");
+        let previous = "previous";
+        let current = "current";
         assert_eq!(
             keys(&reported),
             [

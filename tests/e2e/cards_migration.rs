@@ -153,7 +153,9 @@ fn stripe_json(year: u16) -> String {
 /// The sorted rows of an export. The first two cards are not exported.
 fn expected_rows(token: impl Fn(u64) -> String) -> Vec<String> {
     let row = |n: u64| {
-        let (month, name, number) = (n % 12 + 1, NAMES[n as usize % 3].1, nth_card(n));
+        let month = n % 12 + 1;
+        let name = NAMES[n as usize % 3].1;
+        let number = nth_card(n);
         format!(",,,\"cus_{n}\",,,,,,,{month},2031,\"{}\",{name},{number},,\"0{n:014}\"", token(n))
     };
     let mut rows: Vec<_> = (2..CARDS).map(row).collect();
@@ -170,8 +172,10 @@ async fn export(client: &Client, intent: &SignedIntent) -> Result<(), ClientErro
 
 /// Starts an export, and runs `interrupt` once its start is on disk. That must bring the domain into `state`.
 async fn interrupted_export(world: &World, state: &str, interrupt: impl Future) -> Reason {
-    let (cluster, intent) = (&world.cluster, world.approved_intent(300).await);
-    let (client, paused) = (cluster.at(0), cluster.pause_at(0, "complete.after"));
+    let cluster = &world.cluster;
+    let intent = world.approved_intent(300).await;
+    let client = cluster.at(0);
+    let paused = cluster.pause_at(0, "complete.after");
     let control = async {
         paused.wait_reached().await;
         let release = async {

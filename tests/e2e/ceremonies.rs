@@ -305,7 +305,8 @@ fn the_shipped_scripts_survive_a_kill_after_each_write_and_verify() {
 }
 
 fn a_new_key_signs_only_after_its_ceremony(desk: &Desk) {
-    let (run, rehearsal_entry) = ("c/new", desk.read("c/policy/ceremonies.toml"));
+    let run = "c/new";
+    let rehearsal_entry = desk.read("c/policy/ceremonies.toml");
     let script = desk.json("tally ceremony check new-key/script.toml --people people.toml")["digest"].clone();
     desk.write("c/policy/ceremonies.toml", &format!("{rehearsal_entry}[[key]]\nname = 'cold'\nscript = {script}\n"));
     let rule = "@id(\"operators-create-keys\")";
@@ -347,7 +348,8 @@ fn a_new_key_signs_only_after_its_ceremony(desk: &Desk) {
     );
     desk.fails(&audit, "names no transcript for cold");
     let state = desk.json(&format!("tally ceremony next {run}"));
-    let (entry, transcript) = (state["ceremonies_toml"].as_str().unwrap(), state["transcript"].as_str().unwrap());
+    let entry = state["ceremonies_toml"].as_str().unwrap();
+    let transcript = state["transcript"].as_str().unwrap();
     desk.write("c/policy/ceremonies.toml", &(rehearsal_entry.clone() + &entry.replace(transcript, &"ab".repeat(32))));
     desk.fails(&format!("tally policy sign c/policy --dry-run --transcript {run}"), "names another transcript");
     desk.write("c/policy/ceremonies.toml", &(rehearsal_entry + entry));

@@ -126,7 +126,8 @@ fn each_configuration_file_error_suggests_a_fix() {
 fn each_certificate_key_and_pin_error_suggests_a_fix() {
     let fixture = Fixture::new(Cluster::prepare(1));
     let node = &fixture.cluster.nodes[0];
-    let (uri, authority) = (format!("spiffe://{CLUSTER}/node/node-1"), &fixture.cluster.authority);
+    let uri = format!("spiffe://{CLUSTER}/node/node-1");
+    let authority = &fixture.cluster.authority;
     fixture.assert_fault("\"node.pem\"", "\"gone.pem\"", &["gone.pem", "put the PEM file there, or correct `cert`"]);
     fixture.assert_fault("\"../ca.pem\"", "\"gone.pem\"", &["gone.pem", "or correct `ca`"]);
     fixture.assert_fault("\"node.key\"", "\"gone.key\"", &["gone.key", "put the key there"]);
@@ -189,7 +190,8 @@ fn each_certificate_key_and_pin_error_suggests_a_fix() {
 fn tls_certificate_must_name_the_node_and_its_address() {
     let fixture = Fixture::new(Cluster::prepare(1));
     let node = &fixture.cluster.nodes[0];
-    let (uri, authority) = (format!("spiffe://{CLUSTER}/node/node-1"), &fixture.cluster.authority);
+    let uri = format!("spiffe://{CLUSTER}/node/node-1");
+    let authority = &fixture.cluster.authority;
     let cert = |name: &str, issued: &crate::harness::certs::IssuedCert| drop(fixture.write(name, &issued.cert));
     let exact = ["does not name this node", "exactly one URI", &uri, "for the same key"];
     let uri_of =

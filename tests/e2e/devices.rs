@@ -11,7 +11,8 @@ use tally_hsm_adapter::testing::SoftHsmToken;
 /// Moves node `i`, which has never run, to a new HSM that emulates `device`. Updates its identity key in the roster.
 fn move_to(cluster: &Cluster, i: usize, device: &str) {
     let node = &cluster.nodes[i];
-    let (config, roster) = (node.dir.join("node.toml"), cluster.dir.path().join("policy/roster.toml"));
+    let config = node.dir.join("node.toml");
+    let roster = cluster.dir.path().join("policy/roster.toml");
     let identity = || {
         let output = tallyd(&config).arg("--init").output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -41,7 +42,8 @@ async fn nodes_on_a_luna_and_a_cloudhsm_make_keys_sign_after_a_restart_and_pass_
     (0..3).for_each(|i| cluster.launch(i, &[]));
     cluster.wait_all_serving().await;
     let client = cluster.client("payouts-1");
-    let (hot, fast) = (create_hot(&client).await, create_fast(&client).await);
+    let hot = create_hot(&client).await;
+    let fast = create_fast(&client).await;
     // A P-256 identity key signs public checkpoints with signature type 0x02.
     crate::proofs::assert_node_proves(&cluster, 0).await;
     create_kek(&client, "vault", 1).await.unwrap();

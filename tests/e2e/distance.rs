@@ -29,7 +29,8 @@ const REQUESTS: u8 = 8;
 async fn relay(caller: TcpStream, port: u16) -> std::io::Result<()> {
     let node = TcpStream::connect(("127.0.0.1", port)).await?;
     caller.set_nodelay(true).and(node.set_nodelay(true))?;
-    let ((mut from_caller, mut to_caller), (mut from_node, mut to_node)) = (caller.into_split(), node.into_split());
+    let (mut from_caller, mut to_caller) = caller.into_split();
+    let (mut from_node, mut to_node) = node.into_split();
     let (sender, mut delayed) = tokio::sync::mpsc::channel(CHUNKS_MAX);
     tokio::spawn(async move { tokio::io::copy(&mut from_caller, &mut to_node).await });
     tokio::spawn(async move {
@@ -47,9 +48,11 @@ async fn relay(caller: TcpStream, port: u16) -> std::io::Result<()> {
 
 /// Makes the other nodes reach node `i` through a relay. Clients still reach it directly.
 async fn move_away(cluster: &Cluster, i: usize) {
-    let (listener, port) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), cluster.nodes[i].port);
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = cluster.nodes[i].port;
     let roster = cluster.dir.path().join("policy/roster.toml");
-    let (direct, relayed) = (format!("\"127.0.0.1:{port}\""), format!("\"{}\"", listener.local_addr().unwrap()));
+    let direct = format!("\"127.0.0.1:{port}\"");
+    let relayed = format!("\"{}\"", listener.local_addr().unwrap());
     std::fs::write(&roster, std::fs::read_to_string(&roster).unwrap().replace(&direct, &relayed)).unwrap();
     tokio::spawn(async move {
         while let Ok((caller, _)) = listener.accept().await {

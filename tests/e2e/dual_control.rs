@@ -109,7 +109,8 @@ async fn administration_waits_for_approvals_that_every_node_verifies() {
         let says_who = |event: &String| event.contains(&format!("\"{action}\"")) && event.contains("\"treasury\":2");
         assert!(events.iter().any(says_who), "{action}: {events:?}");
     }
-    let (bundles, logs) = (admins::bundles(&[&first, &second]), export_logs(&cluster).await);
+    let bundles = admins::bundles(&[&first, &second]);
+    let logs = export_logs(&cluster).await;
     let rules = [BundleApprovers(&first.bundle), BundleApprovers(&second.bundle)];
     let roster = TrustedInputs::from(first.bundle.roster()).with_bundles(&bundles);
     verify_together(roster.with_rules(&[&rules[0], &rules[1]]), &logs).unwrap();

@@ -40,12 +40,15 @@ struct Caller {
 
 impl Caller {
     fn start(client: Client, public_key: Vec<u8>, params: fn(u64) -> RequestParams) -> Self {
-        let (count, stop) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
-        let (counted, stopped) = (count.clone(), stop.clone());
+        let count = Arc::new(AtomicU64::new(0));
+        let stop = Arc::new(AtomicBool::new(false));
+        let counted = count.clone();
+        let stopped = stop.clone();
         let task = tokio::spawn(async move {
             let mut nonce_points = BTreeSet::new();
             for number in (0..).take_while(|_| !stopped.load(SeqCst)) {
-                let (intent, leader) = (client.sign_intent(params(number)).unwrap(), number as usize);
+                let intent = client.sign_intent(params(number)).unwrap();
+                let leader = number as usize;
                 let signed = result(client.rotated(leader % 3), intent.clone()).await;
                 assert_eq!(recover_public_key(&signed), public_key);
                 assert!(nonce_points.insert(signed.signature[..32].to_vec()));
@@ -85,12 +88,13 @@ async fn released_cluster_is_upgraded_and_switched_to_the_native_engine_while_it
     (0..3).for_each(|i| cluster.enable_backups(i));
     serve(&mut cluster, &[0, 1, 2]).await;
     let client = cluster.client("payouts-1");
-    let (hot, said) =
-        (create_hot(&client).await, create(&client, "said", Scheme::EcdsaSecp256k1, Purpose::Message).await);
+    let hot = create_hot(&client).await;
+    let said = create(&client, "said", Scheme::EcdsaSecp256k1, Purpose::Message).await;
     cluster.wait_for_share_backups().await;
     let backup = |cluster: &Cluster| std::fs::read(cluster.file(&cluster.backup_files(0, "share.hot")[0])).unwrap();
     let address = |cluster: &Cluster| cluster.run_json(0, "tally key address hot --path m/0/7");
-    let (released_backup, released_address) = (backup(&cluster), address(&cluster));
+    let released_backup = backup(&cluster);
+    let released_address = address(&cluster);
 
     let callers = [Caller::start(client.clone(), hot.clone(), payment), Caller::start(client, said, message)];
     wait_for_progress(&callers).await;
@@ -148,8 +152,10 @@ async fn a_crash_interrupts_no_check(cluster: &mut Cluster, hot: &[u8]) {
     cluster.stop(0);
     serve(cluster, &[0]).await;
     let interrupted = async |cluster: &Cluster| cluster.at(0).node().await.unwrap().suspicions.interrupted_checks;
-    let (before, leader) = (interrupted(cluster).await, cluster.at(0));
-    let (vote, intent) = (cluster.pause_at(0, "vote.before"), leader.sign_intent(payment(2_000_000)).unwrap());
+    let before = interrupted(cluster).await;
+    let leader = cluster.at(0);
+    let vote = cluster.pause_at(0, "vote.before");
+    let intent = leader.sign_intent(payment(2_000_000)).unwrap();
     let call = tokio::spawn(result(leader, intent));
     vote.wait_reached().await;
     cluster.kill(0);

@@ -222,7 +222,8 @@ async fn chats_notify_approvers_without_links(cluster: &Cluster, receiver: &Rece
         })
         .await
     };
-    let (slack, teams) = (of("slack").await.json(), of("teams").await.json());
+    let slack = of("slack").await.json();
+    let teams = of("teams").await.json();
     // Node 2 has sent the request to Teams, so it is in the log that its Slack sink reads.
     wait_until("the Slack sink of node 2 has read the whole log", async || {
         cluster.at(1).node().await.unwrap().sinks.iter().any(|sink| sink.name == "slack" && sink.behind_leaves == 0)
@@ -309,7 +310,8 @@ async fn cli_reads_from_any_cursor(cluster: &Cluster, emitted: &[String]) {
 
 /// The example verifies webhook signatures with the specification's Python library.
 async fn example_receiver_accepts_a_replay(cluster: &Cluster, emitted: &[String]) {
-    let (port, printed) = (ports::free(), cluster.dir.path().join("received"));
+    let port = ports::free();
+    let printed = cluster.dir.path().join("received");
     let mut example = tokio::process::Command::new(stock::events());
     example.arg(tally_checkout::path("clients/examples/events/receiver.py"));
     example.args(["--port", &port.to_string(), "--secret-file"]).arg(cluster.nodes[0].dir.join("secret"));

@@ -87,7 +87,8 @@ async fn cluster_with_a_vault() -> Cluster {
 /// A call of the vault with a number and an address.
 fn vault_call(selector: &str, micro: u64, address: &str) -> RequestParams {
     let input = hex::decode(format!("{selector}{micro:064x}{:0>64}", address.trim_start_matches("0x"))).unwrap();
-    let (fees, to) = (EvmFees::Legacy { gas_price: 1 }, Some(parse_evm_address(VAULT).unwrap()));
+    let fees = EvmFees::Legacy { gas_price: 1 };
+    let to = Some(parse_evm_address(VAULT).unwrap());
     tx(evm_unsigned(&EvmFields { chain_id: 1, nonce: 1, fees, gas_limit: 60_000, to, value: amount(0), input }))
 }
 

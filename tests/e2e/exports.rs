@@ -18,9 +18,11 @@ struct PoorLink {
 impl PoorLink {
     async fn serve(self: Arc<Self>, listener: TcpListener, port: u16, bytes: u64) {
         while let Ok((mut client, _)) = listener.accept().await {
-            let (link, mut node) = (self.clone(), TcpStream::connect(("127.0.0.1", port)).await.unwrap());
+            let link = self.clone();
+            let mut node = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
             tokio::spawn(async move {
-                let ((mut from_client, mut to_client), (from_node, mut to_node)) = (client.split(), node.split());
+                let (mut from_client, mut to_client) = client.split();
+                let (from_node, mut to_node) = node.split();
                 let download = async {
                     if copy(&mut from_node.take(bytes), &mut to_client).await.is_ok_and(|sent| sent == bytes) {
                         link.interruptions.fetch_add(1, SeqCst);
@@ -55,9 +57,12 @@ async fn export_from_archives_is_extended_despite_a_kill_and_broken_connections(
     cluster.fill_log(0, 520).await;
     cluster.run_text(0, "tally audit export --out whole");
     let read = |out: &str| std::fs::read(cluster.file(out).join("node-1/entries.bin")).unwrap();
-    let (before, whole) = (read("logs"), read("whole"));
-    let (link, listener) = (Arc::new(PoorLink::default()), TcpListener::bind("127.0.0.1:0").await.unwrap());
-    let (port, profile) = (cluster.nodes[0].port, std::fs::read_to_string(cluster.file("payouts-1/profile.toml")));
+    let before = read("logs");
+    let whole = read("whole");
+    let link = Arc::new(PoorLink::default());
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = cluster.nodes[0].port;
+    let profile = std::fs::read_to_string(cluster.file("payouts-1/profile.toml"));
     let profile = profile.unwrap().replace(&format!("127.0.0.1:{port}"), &listener.local_addr().unwrap().to_string());
     std::fs::write(cluster.file("payouts-1/poor.toml"), profile).unwrap();
     // The node sends at most 256 entries in a message, so every connection delivers some entries but not all.

@@ -162,7 +162,8 @@ async fn a_card_is_charged_once_per_intent_and_never_comes_back() {
 }
 
 async fn refusals_send_nothing(cluster: &Cluster, processor: &TestProcessor, token: &CardToken) {
-    let (client, before) = (cluster.client("payouts-1"), processor.count());
+    let client = cluster.client("payouts-1");
+    let before = processor.count();
     let pay = || charge(token, "pay", 100);
     let guess = format!("{}-000000-{}", CANARY.split_at(6).0, CANARY.split_at(CANARY.len() - 4).1);
     let bare = cards::tokenize_for_subject(&client, DOMAIN, &nth_card(1), Some(CUSTOMER)).await.unwrap().token;
@@ -188,7 +189,8 @@ async fn refusals_send_nothing(cluster: &Cluster, processor: &TestProcessor, tok
     cards::set_suspended(&client, DOMAIN, token, false).await.unwrap();
 
     // A freeze or a cancellation that arrives while the node connects still stops the request.
-    let (scope, home) = (key_scope(DOMAIN), cluster.at(0));
+    let scope = key_scope(DOMAIN);
+    let home = cluster.at(0);
     let hold = cluster.pause_at(0, "complete.before");
     let (stopped, frozen) = tokio::join!(send(&home, pay()), async {
         hold.wait_reached().await;
@@ -212,7 +214,8 @@ async fn refusals_send_nothing(cluster: &Cluster, processor: &TestProcessor, tok
 }
 
 async fn unknown_outcomes_stay_unknown(client: &Client, processor: &TestProcessor, token: &CardToken) {
-    let (lost, before) = (signed(client, charge(token, "pay", 100)), processor.count());
+    let lost = signed(client, charge(token, "pay", 100));
+    let before = processor.count();
     processor.set(Behavior::Close);
     assert_eq!(code(client.forward(&lost).await), "FORWARD_IN_DOUBT");
     processor.set(Behavior::Approve);
@@ -247,7 +250,8 @@ fn the_command_line_charges_once(cluster: &Cluster, processor: &TestProcessor, t
         "tally token forward {token} --domain {DOMAIN} --route pay --amount 7.5 --currency eur --subject {CUSTOMER} \
          --value reference=a=b"
     );
-    let (before, first) = (processor.count(), cluster.run_json(0, &line));
+    let before = processor.count();
+    let first = cluster.run_json(0, &line);
     assert_eq!((&last_body(processor)["amount"], &last_body(processor)["reference"]), (&json!(750), &json!("a=b")));
     let again = cluster.run_json(0, &format!("{line} --request-id {}", first["request_id"].as_str().unwrap()));
     assert_eq!((&again, &first["fields"]["status"], processor.count()), (&first, &json!("succeeded"), before + 1));
@@ -261,7 +265,8 @@ fn the_command_line_charges_once(cluster: &Cluster, processor: &TestProcessor, t
 /// More forwards wait than a connection has streams, and than a client may have other calls.
 async fn slow_forwards_block_nothing(cluster: &Cluster, processor: &TestProcessor, token: &CardToken) {
     const WAITING: usize = 200;
-    let (client, before) = (cluster.at(0), processor.count());
+    let client = cluster.at(0);
+    let before = processor.count();
     let fast = create_fast(&client).await;
     let mut all: Vec<_> = (0..WAITING).map(|_| signed(&client, charge(token, "pay", 100))).collect();
     // A double click.
@@ -288,7 +293,8 @@ async fn limits_and_approvals_apply_to_forwards() {
     cluster.wait_all_serving().await;
     let client = cluster.client("payouts-1");
     create_domain(&client, &processor::domain_spec()).await.unwrap();
-    let (one, other) = (store_card(&client, CANARY).await, store_card(&client, &nth_card(2)).await);
+    let one = store_card(&client, CANARY).await;
+    let other = store_card(&client, &nth_card(2)).await;
     let exceeded = |outcome: Result<Forwarded, ClientError>| {
         let error = outcome.unwrap_err();
         assert_eq!(error.refused().unwrap().reason, Reason::VelocityLimit);

@@ -45,7 +45,9 @@ async fn run_until(
     forward: &SignedForward,
     moment: Moment,
 ) -> (tokio::task::JoinHandle<bool>, impl Sized + use<>) {
-    let (client, forward, before) = (cluster.at(0), forward.clone(), processor.count());
+    let client = cluster.at(0);
+    let forward = forward.clone();
+    let before = processor.count();
     let hold = if let Moment::Write(failpoint) = moment { Some(cluster.pause_at(0, failpoint)) } else { None };
     processor.set(if hold.is_some() { Behavior::Approve } else { Behavior::Stall });
     let call = tokio::spawn(async move { client.forward(&forward).await.is_ok() });
@@ -76,7 +78,8 @@ async fn a_killed_or_restored_home_node_never_sends_a_forward_again() {
     let token = store_card(&cluster.at(0), CANARY).await;
 
     for (moment, charges, is_answered) in STEPS {
-        let (forward, before) = (signed(&cluster.at(0), charge(&token, "pay", 100)), processor.count());
+        let forward = signed(&cluster.at(0), charge(&token, "pay", 100));
+        let before = processor.count();
         let (call, hold) = run_until(&cluster, &processor, &forward, moment).await;
         cluster.kill(0);
         assert!(!call.await.unwrap(), "{moment:?}");
@@ -90,7 +93,8 @@ async fn a_killed_or_restored_home_node_never_sends_a_forward_again() {
     admins::verify_logs(&cluster, &[&first]).await;
 
     // The disk is put back to a copy from before a charge.
-    let (data, snapshot) = (cluster.nodes[0].dir.join("data"), cluster.file("snapshot"));
+    let data = cluster.nodes[0].dir.join("data");
+    let snapshot = cluster.file("snapshot");
     cluster.set_paused(0, true);
     copy(&data, &snapshot);
     cluster.set_paused(0, false);
@@ -150,7 +154,8 @@ async fn a_killed_or_restored_home_node_never_sends_a_forward_again() {
 
 /// Charges the card with an intent whose validity begins after this moment.
 async fn charge_after_restore(cluster: &Cluster, token: &tally_domain::token::CardToken) -> SignedForward {
-    let (client, restored) = (cluster.at(0), admins::now().plus(tally_domain::time::CLOCK_TOLERANCE_MS));
+    let client = cluster.at(0);
+    let restored = admins::now().plus(tally_domain::time::CLOCK_TOLERANCE_MS);
     let forward = charge(token, "pay", 100);
     // The longest validity leaves the SDK the least room to backdate the intent.
     let params = forward.params(client.profile(), client.new_request_id().unwrap()).unwrap().valid_for(598_000);
@@ -163,7 +168,8 @@ async fn charge_after_restore(cluster: &Cluster, token: &tally_domain::token::Ca
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_that_takes_over_never_sends_a_forward_again_and_has_no_cvv() {
-    let ((mut cluster, processor), server) = (processor::prepare(THREE, FORWARD_RULE), Postgres::start(ports::free()));
+    let (mut cluster, processor) = processor::prepare(THREE, FORWARD_RULE);
+    let server = Postgres::start(ports::free());
     let database = url(&[server.port], "postgres");
     let mut all = replicas::prepare(&cluster, &[database.clone(), database]).await;
     (1..3).for_each(|i| cluster.launch(i, &[]));
@@ -183,7 +189,8 @@ async fn a_replica_that_takes_over_never_sends_a_forward_again_and_has_no_cvv() 
     let mut current = 0;
     for (moment, charges, is_answered) in STEPS {
         give_cvv(&cluster.at(0), &token).await;
-        let (forward, before) = (signed(&cluster.at(0), charge(&token, "pay", 100)), processor.count());
+        let forward = signed(&cluster.at(0), charge(&token, "pay", 100));
+        let before = processor.count();
         let (call, hold) = run_until(&cluster, &processor, &forward, moment).await;
         // This one is still unused when the owner dies.
         if matches!(moment, Moment::Waiting) {

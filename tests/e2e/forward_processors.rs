@@ -28,7 +28,8 @@ const DECLINED: &str = "4000000000000341";
 
 #[tokio::test]
 async fn the_example_routes_work_with_stripe_and_adyen_and_processors_are_reloaded() {
-    let (mock, local) = (Imitation::stripe_mock(), Imitation::localstripe());
+    let mock = Imitation::stripe_mock();
+    let local = Imitation::localstripe();
     let processor = TestProcessor::start(Tls::Mutual).unwrap();
     let mut cluster = prepare(&processor);
     // The first node's program file is deleted later, as an upgrade does.
@@ -66,12 +67,14 @@ async fn the_example_routes_work_with_stripe_and_adyen_and_processors_are_reload
 fn prepare(processor: &TestProcessor) -> Cluster {
     let cluster = Cluster::prepare_with(ClusterSpec { signers: 2, witnesses: 0, limits: None });
     let example = tally_checkout::path("policy/examples/cards");
-    let (policy, node) = (cluster.dir.path().join("policy"), &cluster.nodes[0].dir);
+    let policy = cluster.dir.path().join("policy");
+    let node = &cluster.nodes[0].dir;
     std::fs::create_dir(policy.join("routes")).unwrap();
     for template in std::fs::read_dir(example.join("routes")).unwrap().map(Result::unwrap) {
         std::fs::copy(template.path(), policy.join("routes").join(template.file_name())).unwrap();
     }
-    let (port, routes) = (processor.port, std::fs::read_to_string(example.join("routes.toml")).unwrap());
+    let port = processor.port;
+    let routes = std::fs::read_to_string(example.join("routes.toml")).unwrap();
     let local = format!("127.0.0.1:{port}");
     let routes = routes.replace("api.stripe.com", &local).replace("checkout-test.adyen.com", &local);
     std::fs::write(policy.join("routes.toml"), routes).unwrap();
@@ -94,7 +97,8 @@ fn prepare(processor: &TestProcessor) -> Cluster {
 }
 
 fn check_config(cluster: &Cluster) {
-    let (node, file) = (&cluster.nodes[0], cluster.nodes[0].dir.join("node.toml"));
+    let node = &cluster.nodes[0];
+    let file = cluster.nodes[0].dir.join("node.toml");
     let valid = std::fs::read_to_string(&file).unwrap();
     let faults = [
         ("api.secret", "merchant.pem", "holds a secret but others can read it"),
@@ -139,7 +143,8 @@ async fn charge_at_localstripe(client: &Client, processor: &TestProcessor, strip
     processor.set(Behavior::Relay(stripe.port));
     let copy = async |number, expiry| with_new_card(client, "stripe-payment-method", number, expiry).await;
     let signed = client.sign_forward(copy(NUMBER, "2040-03").await).unwrap();
-    let (created, count) = (client.forward(&signed).await.unwrap(), processor.count());
+    let created = client.forward(&signed).await.unwrap();
+    let count = processor.count();
     // localstripe ignores idempotency keys, so a second request would return another ID.
     assert_eq!((client.forward(&signed).await.unwrap(), processor.count()), (created.clone(), count));
     let (status, paid) = stripe.charge(&created.fields["id"]);

@@ -133,7 +133,8 @@ async fn key_frozen_at_one_node_is_blocked_on_all_until_a_majority_lifts_that_fr
 
 /// A client fails over while the first node is writing its freeze, so neither node knows of the other's.
 async fn a_request_that_two_nodes_carry_out_is_lifted_as_one(cluster: &Cluster) {
-    let ([slow, next, third], scope) = ([0, 1, 2].map(|i| cluster.at(i)), key_scope("fast"));
+    let [slow, next, third] = [0, 1, 2].map(|i| cluster.at(i));
+    let scope = key_scope("fast");
     let intent = slow.seal(RequestParams::freeze(&scope).unwrap()).unwrap();
     let writes = [0, 1].map(|i| cluster.pause_at(i, "freeze.before"));
     let release = async move {
@@ -142,7 +143,8 @@ async fn a_request_that_two_nodes_carry_out_is_lifted_as_one(cluster: &Cluster) 
         }
     };
     let (abandoned, returned, ()) = tokio::join!(slow.freeze(&intent), next.freeze(&intent), release);
-    let (abandoned, returned) = (abandoned.unwrap().freeze, returned.unwrap());
+    let abandoned = abandoned.unwrap().freeze;
+    let returned = returned.unwrap();
     assert_eq!([&abandoned, &returned.freeze].map(|freeze| freeze.name.by.as_str()), ["node-1", "node-2"]);
     assert_eq!(abandoned.name.id, returned.freeze.name.id);
 
@@ -164,7 +166,8 @@ async fn a_request_that_two_nodes_carry_out_is_lifted_as_one(cluster: &Cluster) 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cluster_freeze_blocks_signing_and_keygen_and_freeze_and_unfreeze_need_permission() {
     let cluster = Cluster::start().await;
-    let (client, reader) = (cluster.at(0), cluster.client_at("reader", 0));
+    let client = cluster.at(0);
+    let reader = cluster.client_at("reader", 0);
     create_fast(&client).await;
     create_jwt(&client).await;
     assert_eq!(reason(freeze(&reader, &Scope::All).await), Reason::PolicyDenied);
@@ -273,7 +276,8 @@ async fn running_request_returns_no_result_once_its_key_is_frozen() {
     let leader = cluster.at(0);
     let intent = leader.seal(message_params("too late").request_id(RequestId([7; 16]))).unwrap();
     let running = tokio::spawn({
-        let (leader, intent) = (leader.clone(), intent.clone());
+        let leader = leader.clone();
+        let intent = intent.clone();
         async move { leader.sign(&intent).await }
     });
     vote.wait_reached().await;

@@ -29,7 +29,8 @@ async fn frozen_kek_cannot_be_used_or_changed_until_a_majority_unfreezes_it() {
     for name in ["vault", "other"] {
         create_kek(&client, name, 0).await.unwrap();
     }
-    let (first, second) = (KekNumber(1), KekNumber(2));
+    let first = KekNumber(1);
+    let second = KekNumber(2);
     let (params, plain) = wrap_request(&client, "vault", client.new_request_id().unwrap(), b"secret");
     let wrapping = client.sign_intent(params).unwrap();
     let wrapped = client.wrap(&wrapping, &plain).await.unwrap();
@@ -94,7 +95,8 @@ async fn result_of_a_running_hsm_call_is_withheld_when_its_kek_is_frozen() {
     let mut cluster = Cluster::prepare(3);
     let faults = Faults::install(&cluster, 0);
     let module = cluster.nodes[0].hsm.module.display().to_string();
-    let (file, log) = (faults.env().to_owned(), faults.log());
+    let file = faults.env().to_owned();
+    let log = faults.log();
     for i in 0..3 {
         let env = [
             ("P11FAULT_MODULE", module.as_str()),
@@ -104,7 +106,8 @@ async fn result_of_a_running_hsm_call_is_withheld_when_its_kek_is_frozen() {
         cluster.launch(i, if i == 0 { &env } else { &[] });
     }
     cluster.wait_all_serving().await;
-    let (client, home) = (cluster.client("payouts-1"), cluster.at(0));
+    let client = cluster.client("payouts-1");
+    let home = cluster.at(0);
     create_kek(&client, "vault", 0).await.unwrap();
     let scope = key_scope("vault");
     let showing = home.seal(RequestParams::generate_data_key(key("vault"), ledger(), 32, true)).unwrap();

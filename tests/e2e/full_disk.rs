@@ -120,7 +120,8 @@ async fn s_5_1_full_disk_withholds_shares_votes_partials_promises_and_tokens_unt
     // Partial signatures: all signers vote, but neither partial is released. Promises to abandon the attempt must fail
     // too, or the first node to see the failure would write one.
     disks.fill(&[0, 1, 2], "release promise").await;
-    let (released, promised) = (at_all(PARTIALS), at_all(PROMISES));
+    let released = at_all(PARTIALS);
+    let promised = at_all(PROMISES);
     let intent = client.sign_intent(message_params("partials")).unwrap();
     assert_eq!(disks.assert_storage_error(client.sign(&intent).await).await, None);
     assert_eq!(at_all(PARTIALS), released);

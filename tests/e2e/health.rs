@@ -22,7 +22,8 @@ async fn launch_all(cluster: &mut Cluster, offset_ms: u64) {
 
 /// Whether the first node serves as a whole, and serves signatures, policy changes and its status.
 async fn serving(cluster: &Cluster) -> Vec<bool> {
-    let (mut health, mut answers) = (HealthClient::new(raw::as_client(cluster, 0).await), Vec::new());
+    let mut health = HealthClient::new(raw::as_client(cluster, 0).await);
+    let mut answers = Vec::new();
     for service in ["", "tally.v1.SigningService", "tally.v1.PolicyService", "tally.v1.NodeService"] {
         let response = health.check(HealthCheckRequest { service: service.into() }).await.unwrap();
         answers.push(response.into_inner().status() == ServingStatus::Serving);

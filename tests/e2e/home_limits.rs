@@ -341,7 +341,8 @@ async fn voter_accepts_only_home_node_proposals_that_match_its_own_computation()
         response.map(tonic::Response::into_inner)
     };
     let sealed = client.sign_intent(jwt_params("asked for")).unwrap();
-    let (intent, good) = (sealed.intent(), vote_body(&bundle, sealed.intent(), 0));
+    let intent = sealed.intent();
+    let good = vote_body(&bundle, sealed.intent(), 0);
     assert_eq!(raw::reason_and_code(send_request(1, intent, &good).await).1, Reason::ProtocolViolation, "not the home");
     let of_a_session = VoteBody { session: Digest([1; 32]), ..good.clone() };
     assert_eq!(

@@ -133,7 +133,8 @@ async fn fill(cluster: &Cluster, data: &mut ClientData) {
 }
 
 async fn nothing_is_answered_or_wrapped_without_its_backup(cluster: &mut Cluster, data: &mut ClientData) {
-    let (there, unreachable) = (cluster.file(&backup_dir(0)), cluster.file("away"));
+    let there = cluster.file(&backup_dir(0));
+    let unreachable = cluster.file("away");
     // The node stores version 3 and dies before backing it up. Then the backup directory disappears.
     crash_at(cluster, 0, "rotate.after", async |client| {
         vault::change(&client, "vault", KekChange::Rotate).await.unwrap_err();
@@ -167,7 +168,8 @@ async fn nothing_is_answered_or_wrapped_without_its_backup(cluster: &mut Cluster
 
 async fn assert_all_restored(client: &Client, data: &ClientData) {
     for n in [3, CARDS / 2, CARDS] {
-        let (card, token) = (nth_card(n), &data.tokens[n as usize]);
+        let card = nth_card(n);
+        let token = &data.tokens[n as usize];
         assert_eq!(reveal(client, "cards", token).await.unwrap(), card);
         assert_eq!(search(client, "cards", &card).await.unwrap().tokens, std::slice::from_ref(token));
     }
@@ -203,10 +205,12 @@ async fn the_new_machine_takes_over(cluster: &mut Cluster, data: &ClientData) {
     assert_ne!(reported[0], reported[1], "each machine's manifest is checked as its own");
     restore::grant(cluster);
     assert!(restore::run(cluster, true).contains("restored before"));
-    let (standby, index) = (connect_to_standby(cluster), *index_keys(cluster).last().unwrap());
+    let standby = connect_to_standby(cluster);
+    let index = *index_keys(cluster).last().unwrap();
     standby.fingerprints(index, vec![SecretBytes::new(vec![1])]).await.unwrap();
     drop(standby);
-    let (store, older) = (cluster.nodes[0].dir.join("data/tally.db"), cluster.file("older.db"));
+    let store = cluster.nodes[0].dir.join("data/tally.db");
+    let older = cluster.file("older.db");
     rusqlite::Connection::open(&store).unwrap().execute("VACUUM INTO ?1", [older.to_str()]).unwrap();
     start(cluster).await;
     assert_eq!(reason(reveal(&cluster.at(0), "cards", &data.tokens[3]).await), Reason::TokenShredded);

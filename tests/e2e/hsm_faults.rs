@@ -20,7 +20,8 @@ impl Faults {
         assert!(module.exists(), "{} is missing: run `cargo build -p tally-p11fault`", module.display());
         let config = node.dir.join("node.toml");
         let text = std::fs::read_to_string(&config).unwrap();
-        let (real, faulting) = (node.hsm.module.display().to_string(), module.display().to_string());
+        let real = node.hsm.module.display().to_string();
+        let faulting = module.display().to_string();
         assert!(text.contains(&real));
         std::fs::write(&config, text.replacen(&real, &faulting, 1)).unwrap();
         let faults = Self(node.dir.join("faults"));

@@ -59,7 +59,8 @@ async fn hsm_keys_of_every_scheme_sign_via_any_node_and_survive_a_restart() {
     let client = cluster.client("payouts-1");
     let mut signed = Vec::new();
     for (n, scheme) in SCHEMES.into_iter().enumerate() {
-        let (name, home) = (format!("key-{scheme}"), n % 3);
+        let name = format!("key-{scheme}");
+        let home = n % 3;
         let spec = in_hsm_of(home, scheme, Purpose::Message);
         // The request first goes to another node, and the client follows the redirect to the home node.
         let public = create_hsm(&client.rotated(home + 1), &name, &spec).await.unwrap();

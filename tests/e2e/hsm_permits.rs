@@ -22,7 +22,8 @@ fn jwt_intent(client: &Client, message: &[u8]) -> SignedIntent {
 
 /// The decisions on a request and its completion, in the order of the node's audit log.
 async fn history(node: &Client, id: RequestId) -> Vec<&'static str> {
-    let (size, mut entries) = (node.checkpoint().await.unwrap().size, Vec::new());
+    let size = node.checkpoint().await.unwrap().size;
+    let mut entries = Vec::new();
     node.read_log(size, |entry| entries.push(entry)).await.unwrap();
     let step = |entry: &Vec<u8>| match Event::from_entry(entry).unwrap().body {
         EventBody::Decided { request_id, verdict, .. } if request_id == id => {
@@ -42,7 +43,8 @@ async fn freeze_or_new_bundle_before_the_commit_withholds_the_hsms_output() {
     create_kek(&cluster.client("payouts-1"), "vault", 0).await.unwrap();
 
     // A freeze's own write completes a request too, but its failpoint is `freeze`.
-    let (intent, scope) = (jwt_intent(&home, b"frozen"), key_scope("jwt"));
+    let intent = jwt_intent(&home, b"frozen");
+    let scope = key_scope("jwt");
     let pause = cluster.pause_at(0, "complete.before");
     let (signed, frozen) = tokio::join!(home.sign(&intent), async {
         pause.wait_reached().await;

@@ -91,7 +91,8 @@ async fn s_3_16_a_crash_bans_nobody_and_counts_once_however_many_sessions_are_op
     let mut pair = Pair::start(Cluster::prepare(3).with_edition(1)).await;
     for times in 1..=2 {
         // Pause before the vote, which would remove the session's pending-check record.
-        let (vote, first) = (pair.cluster.pause_at(0, "vote.before"), u64::from(times) * 100);
+        let vote = pair.cluster.pause_at(0, "vote.before");
+        let first = u64::from(times) * 100;
         let calls = [
             spawn_requests(&pair.cluster, 0, first..first + 2),
             spawn_requests(&pair.cluster, 1, first + 2..first + 4),
@@ -151,7 +152,8 @@ async fn s_3_16_shutdown_waits_for_pending_checks_and_counts_no_interruption() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s_3_16_replica_counts_a_ban_lost_in_a_database_outage_but_not_a_clean_shutdown() {
-    let (mut cluster, server) = (Cluster::prepare(3).with_edition(1), Postgres::start(ports::free()));
+    let mut cluster = Cluster::prepare(3).with_edition(1);
+    let server = Postgres::start(ports::free());
     let relay = Relay::to(server.port);
     let mut all = replicas::prepare(&cluster, &[url(&[server.port], "postgres"), url(&[relay.port], "postgres")]).await;
     let cheat = cluster.nodes[1].dir.join("cheat");

@@ -32,7 +32,8 @@ const WITNESS: usize = 3;
 /// A scalar that is canonical on both curves.
 pub fn private_key(seed: &str) -> [u8; 32] {
     let mut bytes = Digest::of(seed.as_bytes()).0;
-    (bytes[0], bytes[31]) = (1, 1);
+    bytes[0] = 1;
+    bytes[31] = 1;
     bytes
 }
 
@@ -40,7 +41,8 @@ pub fn private_key(seed: &str) -> [u8; 32] {
 pub fn split(request: &ImportRequest, private_key: [u8; 32], secrets: &mut Secrets) -> SplitFile {
     let ids: Vec<_> = request.keys().iter().map(|key| key.id().to_string()).collect();
     let seed = Digest::of(ids.concat().as_bytes());
-    let (mut rng, spec) = (rand::rngs::StdRng::from_seed(seed.0), request.target().spec);
+    let mut rng = rand::rngs::StdRng::from_seed(seed.0);
+    let spec = request.target().spec;
     let secret = SecretBytes::new(private_key.to_vec());
     let dealt = tally_mpc::import::deal(spec.scheme, spec.threshold, &secret, &mut rng).unwrap();
     let file = tally_backup_format::import::seal(&request.confirm(&ids).unwrap(), &dealt, seed, &mut rng).unwrap();
@@ -72,7 +74,8 @@ fn assert_refused<T: std::fmt::Debug>(
 
 /// The third node dies after it has stored its share. The name and the wallet can then still be imported.
 async fn import_with_a_crash(cluster: &mut Cluster, secrets: &mut Secrets) {
-    let (client, leader) = (cluster.client("payouts-1"), cluster.at(0));
+    let client = cluster.client("payouts-1");
+    let leader = cluster.at(0);
     let first = request(&client, "fast", Scheme::Ed25519).await;
     assert_eq!(cluster.client("payouts-2").one_time_keys(&key("fast")).await.unwrap(), [], "another tenant");
     let file = split(&first, private_key("fast"), secrets);
@@ -134,7 +137,8 @@ async fn import_with_approvals(cluster: &Cluster, secrets: &mut Secrets) {
     let public_key = hex::encode(&file.params.public_key);
     let command =
         |id| format!("tally key import split.tally --public-key {public_key} --request-id {id} --valid-for 1h");
-    let (cancelled, id) = (RequestId([6; 16]), RequestId([7; 16]));
+    let cancelled = RequestId([6; 16]);
+    let id = RequestId([7; 16]);
     cluster.run_json(4, &command(cancelled));
     cluster.run_json(0, &format!("tally request cancel {cancelled}"));
     let command = command(id);
@@ -170,7 +174,8 @@ async fn refuse_duplicates(cluster: &Cluster, secrets: &mut Secrets) {
     let client = cluster.client("payouts-1");
     let a = split(&request(&client, "twin-a", Scheme::Taproot).await, private_key("twin"), secrets);
     let b = split(&request(&client, "twin-b", Scheme::Taproot).await, private_key("twin"), secrets);
-    let (first, second) = (cluster.at(0), cluster.at(1));
+    let first = cluster.at(0);
+    let second = cluster.at(1);
     let (outcome_a, outcome_b) = tokio::join!(import(&first, &a), import(&second, &b));
     wait_sessions_idle(cluster, 0..3).await;
     // Each leader may have refused the other.

@@ -122,7 +122,8 @@ async fn keys_are_retired_and_destroyed() {
         assert_eq!(watched.collect::<Vec<_>>(), [key("kept")]);
     }
     let bundle = tally_node::load_bundle(&cluster.dir.path().join("policy")).unwrap();
-    let (approvers, logs) = (BundleApprovers(&bundle), export_logs(&cluster).await);
+    let approvers = BundleApprovers(&bundle);
+    let logs = export_logs(&cluster).await;
     crate::releases_folder::permits::assert_deletions_are_found(
         &cluster,
         bundle.roster().into(),
@@ -162,7 +163,8 @@ async fn a_certificate_retires_no_other_key_of_the_same_name(cluster: &mut Clust
         let all_there = async |c: Client| c.node().await.ok().filter(|n| n.peers.iter().all(|peer| peer.reachable));
         poll_request(cluster, i, "it must reach its peers", all_there).await;
     }
-    let (client, spec) = (cluster.at(0), in_hsm_of(0, HsmScheme::Ed25519, Purpose::Message));
+    let client = cluster.at(0);
+    let spec = in_hsm_of(0, HsmScheme::Ed25519, Purpose::Message);
     assert_eq!(reason(create_hsm(&client, "taken", &spec).await), Reason::KeyExists, "the others ask the holder");
 
     cluster.kill(2);
@@ -285,8 +287,8 @@ async fn approvers_see_the_key_and_decide(cluster: &Cluster) -> RequestId {
 
 async fn a_retired_key_signs_nothing_and_stays_known(cluster: &mut Cluster, waiting: RequestId) {
     let client = cluster.at(0);
-    let (before, old) =
-        (client.key(&key("fast")).await.unwrap(), client.sign_intent(message_params("before")).unwrap());
+    let before = client.key(&key("fast")).await.unwrap();
+    let old = client.sign_intent(message_params("before")).unwrap();
     let signed = client.sign(&old).await.unwrap();
     cluster.kill(2);
     cluster.kill(WITNESS);
@@ -350,7 +352,8 @@ async fn a_destroyed_share_leaves_no_copy(cluster: &mut Cluster) {
 }
 
 async fn a_returning_home_destroys_its_key_after_unfreeze(cluster: &mut Cluster) {
-    let (client, scheme) = (cluster.at(0), HsmScheme::EcdsaP256);
+    let client = cluster.at(0);
+    let scheme = HsmScheme::EcdsaP256;
     create_hsm(&cluster.at(1), "jwt", &in_hsm_of(1, scheme, Purpose::Message)).await.unwrap();
     let object = HsmKeyRecord::from_bytes(&stored(cluster, 1, "record FROM hsm_key", "jwt")).unwrap().object();
     let token_signs = async |cluster: &Cluster| {

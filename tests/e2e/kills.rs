@@ -62,7 +62,8 @@ async fn kill_member_beside_a_spare(
     victim: usize,
 ) -> Result<Signed, ClientError> {
     cluster.kill(2);
-    let (paused, leader) = (cluster.pause_at(victim, failpoint), cluster.at(0));
+    let paused = cluster.pause_at(victim, failpoint);
+    let leader = cluster.at(0);
     let kill = async {
         paused.wait_reached().await;
         cluster.launch(2, &[]);
@@ -178,7 +179,8 @@ async fn a_retry_replaces_a_share_only_until_its_record_may_be_signed() {
     for (name, point, is_kept) in [("early", "share-kept.before", false), ("late", "complete.before", true)] {
         let intent = cluster.at(0).sign_intent(RequestParams::create_key(key(name), spec)).unwrap();
         let pauses = [0, 1, 2].map(|i| cluster.pause_at(i, point));
-        let (client, first_try) = (cluster.at(0), intent.clone());
+        let client = cluster.at(0);
+        let first_try = intent.clone();
         let creating = tokio::spawn(async move { client.create_key(&first_try).await.map(drop) });
         for pause in &pauses {
             pause.wait_reached().await;

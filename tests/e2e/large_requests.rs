@@ -45,7 +45,8 @@ fn limits() -> String {
             "[[limit]]\nid = \"{id}\"\nclient = \"payouts-1\"\nasset = \"BTC\"\nmax = \"900\"\nper = \"1d\"\n{lines}\n"
         )
     };
-    let (per_payee, for_taproot) = ("by = [\"to\"]", "by = [\"to\"]\nkey = \"taproot\"");
+    let per_payee = "by = [\"to\"]";
+    let for_taproot = "by = [\"to\"]\nkey = \"taproot\"";
     [limit("total", ""), limit("payee", per_payee), limit("second", for_taproot), limit("third", for_taproot)].concat()
 }
 
@@ -91,9 +92,11 @@ async fn request(client: &Client, name: &str, coins: u32, payees: Vec<ScriptBuf>
 async fn sign_twice(cluster: &Cluster, client: &str, name: &str, coins: u32, payees: u32) -> String {
     // On a busy machine, a client that may fail over could take a slow leader for a hung one.
     let sender = cluster.client(client).only(0).unwrap();
-    let ((psbt, intent), started) = (request(&sender, name, coins, psbts::payees(payees)).await, Instant::now());
+    let (psbt, intent) = request(&sender, name, coins, psbts::payees(payees)).await;
+    let started = Instant::now();
     let (signed, again) = tokio::join!(sender.sign(&intent), sender.sign(&intent));
-    let (signed, took) = (signed.unwrap(), started.elapsed());
+    let signed = signed.unwrap();
+    let took = started.elapsed();
     assert_eq!((signed.signatures.len(), &signed), (coins as usize, &again.unwrap()));
     psbts::assert_valid(&psbt, &signed.final_transaction);
     // The node that has not signed learns of the result too.
@@ -187,8 +190,10 @@ async fn largest_batches_under_limits_per_payee() {
 /// Uploading the content of another exact action is the client's mistake, and no sign of a damaged store.
 async fn check_only_transactions_are_detached(cluster: &Cluster) {
     let content = ExactAction::SIGN_BIP137.encode(b"a message".to_vec());
-    let (detached, channel) = (ContentRef::of(&content).unwrap(), raw::as_client(cluster, 0).await);
-    let (sha256, size) = (detached.sha256().0.to_vec(), content.len() as u64);
+    let detached = ContentRef::of(&content).unwrap();
+    let channel = raw::as_client(cluster, 0).await;
+    let sha256 = detached.sha256().0.to_vec();
+    let size = content.len() as u64;
     let upload = v1::PutContentRequest { sha256, size, offset: 0, piece: content };
     ContentServiceClient::new(channel.clone()).put_content(upload).await.unwrap();
     let params = RequestParams::sign_psbt(key("ecdsa"), Network::Bitcoin, vec![1]);

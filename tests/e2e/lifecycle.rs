@@ -26,7 +26,8 @@ async fn a_panic_in_a_background_task_or_thread_stops_the_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_sink_that_panics_is_reported_and_restarted() {
-    let (mut cluster, receiver) = (Cluster::prepare(3), Receiver::start(None).await);
+    let mut cluster = Cluster::prepare(3);
+    let receiver = Receiver::start(None).await;
     sinks::configure(&cluster, 0, &receiver.webhook("hook", "events = [\"request\"]"));
     let selected = cluster.nodes[0].dir.join("panic");
     std::fs::write(&selected, "sink").unwrap();
@@ -53,7 +54,8 @@ async fn signals_during_startup_take_effect_afterwards() {
 
 /// Signals the first node while it reads its configuration, which is a named pipe for that moment.
 fn start_and_signal(cluster: &mut Cluster, signal: fn(&Cluster, usize)) {
-    let (config, saved) = (cluster.nodes[0].dir.join("node.toml"), cluster.nodes[0].dir.join("saved.toml"));
+    let config = cluster.nodes[0].dir.join("node.toml");
+    let saved = cluster.nodes[0].dir.join("saved.toml");
     std::fs::rename(&config, &saved).unwrap();
     assert!(std::process::Command::new("mkfifo").arg(&config).status().unwrap().success());
     cluster.launch(0, &[]);

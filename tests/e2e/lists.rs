@@ -52,7 +52,8 @@ async fn digest_list_is_signed_under_one_vote_and_charged_per_digest() {
         .await;
     let client = cluster.client("payouts-1");
     create(&client, "root", Scheme::Taproot, Purpose::Raw).await;
-    let (requested, account) = (digests(12), DerivationPath::parse("m/0").unwrap());
+    let requested = digests(12);
+    let account = DerivationPath::parse("m/0").unwrap();
     let signed = sign(&cluster.at(0), list_params(&requested).path(account)).await.unwrap();
     assert_eq!((signed.signatures.len(), &signed.signatures[0].signature), (12, &signed.signature));
     for (raw, created) in requested.iter().zip(signed.signatures) {

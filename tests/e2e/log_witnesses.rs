@@ -36,7 +36,8 @@ async fn log_size(cluster: &Cluster, i: usize) -> u64 {
 
 /// Writes a policy that lists the current origins, and requires all of these log witnesses.
 fn write_policy(cluster: &Cluster, witnesses: &[&LogWitness]) {
-    let (mut policy, mut names) = (tally(cluster, "audit origin", 0), String::new());
+    let mut policy = tally(cluster, "audit origin", 0);
+    let mut names = String::new();
     for (i, witness) in witnesses.iter().enumerate() {
         policy += &format!("witness w{i} {}\n", witness.verifier_key);
         names += &format!(" w{i}");
@@ -190,7 +191,8 @@ async fn an_accepted_restore_has_a_new_origin_which_the_auditor_must_accept() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn log_witnesses_cosign_the_same_checkpoint_and_one_that_was_down_catches_up() {
-    let (first, mut second) = (LogWitness::start("first.test"), LogWitness::start("second.test"));
+    let first = LogWitness::start("first.test");
+    let mut second = LogWitness::start("second.test");
     let mut cluster = Cluster::prepare(1);
     // This sink gets a valid cosignature, but by another key than it expects.
     sinks::configure(&cluster, 0, &first.sink("wrong").replace(&first.verifier_key, &second.verifier_key));
@@ -259,7 +261,8 @@ async fn exported_time_stamps_verify_with_openssl() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_log_witness_does_not_delay_retention_and_catches_up_from_a_dropped_entry() {
-    let (mut witness, authority) = (LogWitness::start("witness.test"), TimestampAuthority::start().await);
+    let mut witness = LogWitness::start("witness.test");
+    let authority = TimestampAuthority::start().await;
     let mut cluster = Cluster::prepare(1).started().await;
     witness.register(&log_key(&cluster, 0).await);
     cluster.stop(0);

@@ -172,7 +172,8 @@ fn out_of_range_reservations(reservations: &Reservations) -> Vec<u8> {
 async fn s_2_1_voter_rejects_every_forged_proposal_and_accepts_charges_that_match_its_own() {
     let cluster = cluster_with_limit().await;
     let mut witness = Leader::at(&cluster, 3).await;
-    let (first, second) = (signed_intent(&cluster, 1), signed_intent(&cluster, 2));
+    let first = signed_intent(&cluster, 1);
+    let second = signed_intent(&cluster, 2);
     let good = witness.body(&first, reservations(&charge(), 0, now()));
 
     let violation = (Code::InvalidArgument, Reason::ProtocolViolation);
@@ -246,7 +247,8 @@ async fn s_2_1_signer_rejects_every_forged_proposal_and_still_signs_the_valid_re
         assert_eq!(((code, reason), facts["detail"].as_str()), (expected, expected_text));
     }
 
-    let (stale, ours) = (Digest::of(b"an older one"), signer.bundle.digest());
+    let stale = Digest::of(b"an older one");
+    let ours = signer.bundle.digest();
     let mut attack = signer.proposal(&cluster, &intent, good.to_bytes());
     attack.bundle_digest = stale.0.to_vec();
     let (code, reason, facts) = error_details(signer.peer.propose_sign(attack).await);
@@ -271,7 +273,8 @@ async fn voter_cannot_be_made_to_forget_the_intent_bound_to_a_request_id() {
     let mut cluster = start_limited(cluster).await;
     let client = cluster.client("payouts-1");
     let of_one_id = |text| client.sign_intent(message_params(text).request_id(RequestId([7; 16]))).unwrap();
-    let (first, second) = (of_one_id("one"), of_one_id("another"));
+    let first = of_one_id("one");
+    let second = of_one_id("another");
     // Node 1 gets node 3's vote for the first intent, with nodes 1 and 2 as signers. It never announces a signature.
     let mut leader = Leader::at(&cluster, 2).await;
     let body = leader.body(&first, reservations(&charge(), 0, now()));

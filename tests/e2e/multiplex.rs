@@ -95,7 +95,8 @@ async fn calls_on_a_stream_are_answered_independently_and_survive_a_shutdown() {
     let requester = VoteRequester::new(&cluster, 0, WITNESS).await;
     // A unary response carries the log position itself. This call also makes the witness fetch the key from node 1.
     assert!(requester.request_unit(&requester.intent(&client, 1), 0).await.unwrap().leaf.is_some());
-    let (mut peer, heartbeat) = (requester.peer.clone(), stale_heartbeat(&cluster).await);
+    let mut peer = requester.peer.clone();
+    let heartbeat = stale_heartbeat(&cluster).await;
     let mut recorded_position = async || peer.greet(heartbeat.clone()).await.unwrap().into_inner().signed.unwrap().leaf;
     // The test takes the place of node 1.
     send_signal(&cluster, 0, Signal::KILL);

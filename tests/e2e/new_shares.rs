@@ -195,8 +195,10 @@ async fn every_scheme_signs_while_its_shares_change() {
     let fast = &create_3_of(cluster, "fast", Scheme::Ed25519, Purpose::Message).await;
     let hot = create_3_of(cluster, "hot", Scheme::EcdsaSecp256k1, Purpose::Transaction).await;
     let tap = create_3_of(cluster, "tap", Scheme::Taproot, Purpose::Message).await;
-    let (client, is_done) = (cluster.client("payouts-1"), AtomicBool::new(false));
-    let (old, sealed) = (record(cluster, 4, "hot"), stored(cluster, 4, "sealed_share FROM key", "hot"));
+    let client = cluster.client("payouts-1");
+    let is_done = AtomicBool::new(false);
+    let old = record(cluster, 4, "hot");
+    let sealed = stored(cluster, 4, "sealed_share FROM key", "hot");
     let changing = async {
         for name in ["hot", "tap", "fast"] {
             let child =
@@ -262,7 +264,8 @@ async fn invalid_changes_are_refused_with_a_reason() {
     let raced = tokio::join!(submit_change(cluster, 0, &one), submit_change(cluster, 1, &other));
     assert!(raced.0.is_err() || raced.1.is_err(), "{raced:?}");
     wait_sessions_idle(cluster, 0..5).await;
-    let (one, other) = (submit_change(cluster, 0, &one).await, submit_change(cluster, 1, &other).await);
+    let one = submit_change(cluster, 0, &one).await;
+    let other = submit_change(cluster, 1, &other).await;
     assert!((raced.0.is_err() || one.is_ok()) && (raced.1.is_err() || other.is_ok()), "{raced:?} {one:?} {other:?}");
     assert_ne!(one.is_ok(), other.is_ok(), "{one:?} {other:?}");
     assert_eq!(reason(one.and(other)), Reason::StaleEpoch);
@@ -323,7 +326,8 @@ async fn prepared_shares_are_activated_or_discarded() {
         wait_no_epoch_rows(cluster, i, "state IN ('prepared', 'discarded')").await;
     }
 
-    let (taken, share) = (prepare(cluster), stored(cluster, 1, "max(sealed_share) FROM key_epoch", "fast"));
+    let taken = prepare(cluster);
+    let share = stored(cluster, 1, "max(sealed_share) FROM key_epoch", "fast");
     assert_fast_signs(cluster, 1, fast).await;
     assert_eq!(record(cluster, 1, "fast"), before);
     for _ in 0..2 {
@@ -372,7 +376,8 @@ async fn a_repair_needs_every_operator() {
 async fn reshare_needs_approval_and_key_can_still_be_retired() {
     let cluster = &Cluster::prepare(5).with_rules(RULES).started().await;
     create_reshared(cluster, "tap", Scheme::Taproot, Purpose::Message).await;
-    let (client, intent) = (cluster.at(0), change_intent(cluster, "tap", reshare(2, &[0, 4])));
+    let client = cluster.at(0);
+    let intent = change_intent(cluster, "tap", reshare(2, &[0, 4]));
     assert_eq!(reason(submit_change(cluster, 0, &intent).await), Reason::ApprovalsRequired);
     let displayed = wait_for_verdicts(cluster, 1, intent.request_id(), 0).await;
     assert!(format!("{displayed:?}").contains("signers afterwards: 2 of node-1,node-5"), "{displayed:?}");

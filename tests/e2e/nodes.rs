@@ -29,7 +29,8 @@ async fn propose_until(cluster: &Cluster, bundle: &TestBundle, phrase: &str) {
 
 /// A peer's message that asks for a vote without a proof that enough nodes are ready.
 fn vote_request(bundle: &TestBundle) -> v1::TellBundleRequest {
-    let (version, digest) = (bundle.bundle.version(), bundle.digest().0.into());
+    let version = bundle.bundle.version();
+    let digest = bundle.digest().0.into();
     v1::TellBundleRequest { version, digest, vote_round: 1, repeatable: true, ..Default::default() }
 }
 
@@ -42,7 +43,8 @@ async fn is_reported_ready_only_when_it_serves(cluster: &mut Cluster, i: usize) 
     let finished_on_disk = cluster.pause_at(i, "learnt.after");
     cluster.launch(i, &[]);
     finished_on_disk.wait_reached().await;
-    let (node, health) = (cluster.at(i), HealthClient::new(raw::as_client(cluster, i).await));
+    let node = cluster.at(i);
+    let health = HealthClient::new(raw::as_client(cluster, i).await);
     let status_of = async |service: &str| {
         health.clone().check(HealthCheckRequest { service: service.into() }).await.unwrap().into_inner().status()
     };
@@ -220,7 +222,8 @@ async fn roster_change_survives_a_lost_voter_an_expired_bundle_and_a_kill_at_eac
 /// Gives the last missing consent to `next`, and kills all nodes when only the first has voted.
 async fn only_the_first_node_votes(cluster: &mut Cluster, active: &TestBundle, next: &TestBundle) {
     // Only one node runs at a time, so none of them can collect votes itself.
-    let (version, digest) = (next.bundle.version(), next.digest().0.to_vec());
+    let version = next.bundle.version();
+    let digest = next.digest().0.to_vec();
     let request = v1::TellBundleRequest { version, digest, repeatable: true, ..Default::default() };
     (0..3).for_each(|i| cluster.kill(i));
     cluster.accept(1, active, next, &[]);
@@ -271,7 +274,8 @@ async fn roster_changes_renew_a_tls_key_move_a_node_remove_a_signer_and_add_node
     let renewed = cluster.authority.issue(&format!("spiffe://{CLUSTER}/node/node-1"));
     let mut nodes = first.bundle.roster().nodes.clone();
     nodes[0].next_tls_spki_sha256 = Some(renewed.spki.clone());
-    let (old_port, port) = (cluster.nodes[1].port, crate::harness::ports::free());
+    let old_port = cluster.nodes[1].port;
+    let port = crate::harness::ports::free();
     nodes[1].address = format!("127.0.0.1:{port}");
     let both = first.with_nodes(2, &nodes, &[]);
     cluster.change_nodes(&first, &both).await;

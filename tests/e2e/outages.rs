@@ -150,7 +150,8 @@ async fn one_request_can_be_followed_through_the_logs_of_all_its_nodes() {
     cluster.wait_serving(1).await;
     assert_eq!(reason(sign(&cluster.at(0), message_params("traced").request_id(id)).await), Reason::Signers);
     cluster.wait_for_crash(1).await;
-    let (leader, member) = (cluster.log_of(0), cluster.log_of(1));
+    let leader = cluster.log_of(0);
+    let member = cluster.log_of(1);
     assert!(leader.contains(&format!("request=\"{id}\"")), "{leader}");
     assert!(member.contains(&format!("request=\"{id}\"")), "{member}");
 }

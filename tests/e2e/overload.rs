@@ -179,7 +179,8 @@ async fn overloading_client_is_shed_with_a_retry_delay_and_others_are_served() {
     // Work stops at the caller's deadline. The other signers are paused so that the deadline passes.
     cluster.set_paused(1, true);
     cluster.set_paused(2, true);
-    let (hurried, client_cert) = (RequestId([8; 16]), &cluster.clients["payouts-1"].tls);
+    let hurried = RequestId([8; 16]);
+    let client_cert = &cluster.clients["payouts-1"].tls;
     let intent = Some(raw::envelope_of(&client.sign_intent(message_params("in a hurry").request_id(hurried)).unwrap()));
     let gone =
         refusal_within("300m", &cluster, client_cert, SIGN, &v1::SignRequest { intent, ..Default::default() }).await;
@@ -203,7 +204,8 @@ async fn overloading_client_is_shed_with_a_retry_delay_and_others_are_served() {
 /// One client begins more calls than it may have. A call takes its slot before its message is read, and the messages
 /// are held back, so no call can end and make room: exactly the surplus is shed, however fast the node is.
 async fn flood(cluster: &Cluster) {
-    let (hog, client_cert) = (cluster.client("payouts-2"), &cluster.clients["payouts-2"].tls);
+    let hog = cluster.client("payouts-2");
+    let client_cert = &cluster.clients["payouts-2"].tls;
     let seal = |i| Some(raw::envelope_of(&hog.seal(message_params(&format!("flood {i}"))).unwrap()));
     let intents: Vec<_> = (0..REQUESTS).map(seal).collect();
     let (to_stream, messages) = tokio::sync::mpsc::channel(1);
@@ -217,7 +219,8 @@ async fn flood(cluster: &Cluster) {
 
     // A connection has at most 100 calls.
     let connections = [http2(cluster, client_cert).await, http2(cluster, client_cert).await];
-    let (mut responses, mut bodies) = (FuturesUnordered::new(), Vec::new());
+    let mut responses = FuturesUnordered::new();
+    let mut bodies = Vec::new();
     for connection in connections.iter().cycle().take(CALLS_PER_CLIENT + TOO_MANY as usize) {
         let (response, body) = begin_call(connection, SIGN, "120S").await;
         responses.push(response);

@@ -104,7 +104,8 @@ async fn payroll_file_is_detached_from_its_intent_and_logged_once_per_node() {
     uploads_are_checked_and_private(&cluster, &small).await;
 
     // The command line keeps the file with the intent, and sends both again under the same id.
-    let (file, id) = (cluster.dir.path().join("payroll.xml"), "07".repeat(16));
+    let file = cluster.dir.path().join("payroll.xml");
+    let id = "07".repeat(16);
     std::fs::write(&file, &small).unwrap();
     create_hsm(&client, "bank", &in_hsm_of(1, HsmScheme::EcdsaP256, Purpose::Transaction)).await.unwrap();
     let by_hsm = || tally_json(&cluster, &["sign", "bank", "--payment", file.to_str().unwrap(), "--request-id", &id]);
@@ -129,8 +130,8 @@ async fn payroll_file_is_detached_from_its_intent_and_logged_once_per_node() {
     assert_eq!(recover_public_key(&wait_for_signature(&cluster, 0, id).await), hot);
     assert_eq!(reason(sign(&client, payment(&payroll(301, 1))).await), Reason::VelocityLimit);
 
-    let (logs, bundle) =
-        (export_logs(&cluster).await, tally_node::load_bundle(&cluster.dir.path().join("policy")).unwrap());
+    let logs = export_logs(&cluster).await;
+    let bundle = tally_node::load_bundle(&cluster.dir.path().join("policy")).unwrap();
     verify_together(TrustedInputs::from(bundle.roster()).with_rules(&[&BundleApprovers(&bundle)]), &logs).unwrap();
     for log in &logs[..3] {
         let chunks = log.entries.iter().filter_map(|entry| match Event::from_entry(entry).unwrap().body {

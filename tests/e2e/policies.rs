@@ -35,10 +35,14 @@ async fn s_2_3_restrictive_change_applies_immediately_on_all_nodes_under_load() 
     let (cluster, first) = admins::start().await;
     let client = cluster.client("payouts-1");
     let fast = create_fast(&client).await;
-    let (done, signed) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
+    let done = Arc::new(AtomicBool::new(false));
+    let signed = Arc::new(AtomicUsize::new(0));
     let load: Vec<_> = (0..3)
         .map(|i| {
-            let (node, done, signed, fast) = (client.rotated(i), done.clone(), signed.clone(), fast.clone());
+            let node = client.rotated(i);
+            let done = done.clone();
+            let signed = signed.clone();
+            let fast = fast.clone();
             tokio::spawn(async move {
                 for n in 0.. {
                     if done.load(Ordering::Relaxed) {
@@ -136,8 +140,8 @@ async fn the_roster_changes_while_nodes_run(cluster: &Cluster, before: &TestBund
         let mut service = NodeServiceClient::new(channel.clone());
         service.get_status(v1::GetStatusRequest {}).await.map(|status| status.into_inner().incarnation)
     };
-    let (with_old, with_new) =
-        (raw::connect(cluster, 0, old).await.unwrap(), raw::connect(cluster, 0, &new).await.unwrap());
+    let with_old = raw::connect(cluster, 0, old).await.unwrap();
+    let with_new = raw::connect(cluster, 0, &new).await.unwrap();
     let started = start(&with_old).await.unwrap();
     let nobody = (Code::Unauthenticated, Reason::UnknownClient);
     assert_eq!(reason_and_code(start(&with_new).await), nobody);

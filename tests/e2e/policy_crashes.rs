@@ -21,7 +21,8 @@ async fn s_2_3_node_killed_at_any_durable_write_converges_on_the_bundle_of_its_p
     let moments = places.iter().flat_map(|place| [format!("{place}.before"), format!("{place}.after")]);
     for (n, place) in moments.enumerate() {
         // The victim alternates between the node that receives the proposal and one of its peers.
-        let (victim, requested) = (n % 2, 0);
+        let victim = n % 2;
+        let requested = 0;
         cluster.kill(victim);
         cluster.launch(victim, &[("TALLY_FAILPOINT", &place)]);
         cluster.wait_serving(victim).await;
@@ -199,7 +200,8 @@ async fn s_2_4_no_file_can_roll_a_node_back_to_an_older_bundle() {
     cluster.launch(0, &[]);
     cluster.wait_serving(0).await;
     assert_eq!(cluster.at(0).policy().await.unwrap().digest, restrictive.digest());
-    let (found, active) = (other.digest(), restrictive.digest());
+    let found = other.digest();
+    let active = restrictive.digest();
     let warning = format!("has bundle {found}, which is not used: bundle {active} is active");
     assert!(cluster.log_of(0).contains(&warning), "{}", cluster.log_of(0));
 }

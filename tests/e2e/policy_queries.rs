@@ -11,7 +11,8 @@ use tally_domain::{Reason, UnixMillis};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn evaluating_a_draft_policy_has_no_side_effects() {
     let (cluster, first) = admins::start().await;
-    let (client, reader) = (cluster.at(0), cluster.client_at("reader", 0));
+    let client = cluster.at(0);
+    let reader = cluster.client_at("reader", 0);
     create_hot(&client).await;
     let entries = client.node().await.unwrap().log_size;
     // The draft is neither signed nor proposed.
@@ -58,14 +59,16 @@ async fn past_decision_is_explained_under_the_bundle_active_at_the_time() {
     assert_eq!(reason(cluster.at(0).sign(&denied).await), Reason::PolicyDenied);
 
     let reported = cluster.at(0).explain(permitted.request_id()).await.unwrap();
-    let (outcome, then) = (reported.outcome.unwrap(), reported.decisions);
+    let outcome = reported.outcome.unwrap();
+    let then = reported.decisions;
     assert_eq!((outcome.state.as_str(), outcome.reason), ("completed", None));
     assert_eq!((then.len(), then[0].verdict.as_str(), then[0].rule.as_deref()), (1, "permit", Some("messages")));
     assert_eq!((then[0].bundle, then[0].from.as_str()), (first.digest(), "client payouts-1"));
     let again = then[0].again.as_ref().unwrap();
     assert_eq!((again.bundle.digest, again.verdict.as_str()), (first.digest(), "permit"));
     let reported = cluster.at(0).explain(denied.request_id()).await.unwrap();
-    let (outcome, now) = (reported.outcome.unwrap(), reported.decisions);
+    let outcome = reported.outcome.unwrap();
+    let now = reported.decisions;
     assert_eq!((outcome.state.as_str(), outcome.reason.as_deref()), ("refused", Some("POLICY_DENIED")));
     assert_eq!((now[0].verdict.as_str(), now[0].reason.as_deref()), ("deny", Some("POLICY_DENIED")));
     assert_eq!(now[0].again.as_ref().unwrap().rules, ["no-large"]);
@@ -90,7 +93,8 @@ async fn past_requests_are_replayed_against_a_draft_policy() {
     sign(&node, message_params("short")).await.unwrap();
     let large = client.sign_intent(pay(1, 2_000)).unwrap();
     assert_eq!(reason(node.sign(&large).await), Reason::PolicyDenied);
-    let (none, nothing) = (UnixMillis(0), first.next(2, NO_CHANGE, &[]).bytes());
+    let none = UnixMillis(0);
+    let nothing = first.next(2, NO_CHANGE, &[]).bytes();
 
     let both = first.next(2, PERMISSIVE, &[]);
     let mut files = both.files.clone();

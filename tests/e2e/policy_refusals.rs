@@ -175,7 +175,8 @@ async fn a_scheduled_renewal_and_a_bundle_over_960_kib_are_refused_before_editio
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s_2_3_a_fork_is_refused_and_kept_as_evidence_once() {
     let (cluster, first) = admins::start().await;
-    let (one, other) = (first.next(2, PERMISSIVE, &[ALICE, BOB]), first.next(2, RESTRICTIVE, &[BOB, CAROL]));
+    let one = first.next(2, PERMISSIVE, &[ALICE, BOB]);
+    let other = first.next(2, RESTRICTIVE, &[BOB, CAROL]);
     admins::propose(&cluster.at(0), &one).await.unwrap();
     for i in [0, 1, 2, 0] {
         let forked = admins::propose(&cluster.at(i), &other).await.unwrap_err();
@@ -206,7 +207,8 @@ async fn s_2_4_expired_bundle_blocks_signing_until_a_new_one_is_active() {
     create_fast(&client).await;
     sign(&client, message_params("in time")).await.unwrap();
     // The clocks are set to shortly before the end, so that the bundle expires while the nodes run.
-    let (end, soon) = (first.bundle.header().validity.unwrap().not_after, now().plus(2_000));
+    let end = first.bundle.header().validity.unwrap().not_after;
+    let soon = now().plus(2_000);
     let ahead_ms = end.0 - soon.0;
     restart_ahead(&mut cluster, ahead_ms).await;
     wait_for_clock(soon.plus(CLOCK_TOLERANCE_MS)).await;

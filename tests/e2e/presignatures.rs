@@ -71,7 +71,8 @@ async fn verify_logs(cluster: &Cluster) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pool_fills_on_demand_and_is_emptied_by_new_shares_a_freeze_or_a_ban() {
     let mut cluster = presigning_cluster().await;
-    let (client, first) = (cluster.client("payouts-1"), cluster.at(0));
+    let client = cluster.client("payouts-1");
+    let first = cluster.at(0);
     let hot = create_hot(&client).await;
     assert_eq!(pool(&cluster, "hot").await, (0, 0), "nothing is made without demand");
 
@@ -152,7 +153,8 @@ async fn s_3_3_kill_at_any_step_of_single_call_signing_loses_nothing() {
         // The member may write this result after the leader has responded. That write must not hit the failpoint.
         cluster.at(1).sign(&demand).await.unwrap();
         wait_pool_filled(&cluster, "hot").await;
-        let (intent, direct) = (client.sign_intent(pay(n + 1, 1)).unwrap(), stage_count(&cluster, "direct").await);
+        let intent = client.sign_intent(pay(n + 1, 1)).unwrap();
+        let direct = stage_count(&cluster, "direct").await;
         std::fs::write(&arm, &place).unwrap();
         let early = cluster.at(0).sign(&intent).await;
         cluster.wait_for_crash(victim).await;

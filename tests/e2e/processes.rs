@@ -44,7 +44,8 @@ async fn node_keeps_running_when_its_hsm_process_is_killed_or_stopped() {
     let first = hsm(&node).await;
     assert_eq!((first.isolation.as_str(), first.restarts), ("process", 0));
 
-    let (signatures, is_done) = (Cell::new(0), Cell::new(false));
+    let signatures = Cell::new(0);
+    let is_done = Cell::new(false);
     let load = async {
         while !is_done.get() {
             match sign(&node, jwt("under load")).await {

@@ -219,7 +219,8 @@ async fn restoring_one_copy_twice_never_repeats_an_origin() {
     let origin = async |cluster: &Cluster| fetch(&cluster.at(2), id).await.checkpoint.unverified().origin.clone();
     let mut origins = vec![origin(&cluster).await];
     assert!(origins[0].starts_with("example.com/tally/") && origins[0].ends_with("/0"), "{origins:?}");
-    let (data, backup) = (cluster.file("node-3/data"), cluster.file("backup"));
+    let data = cluster.file("node-3/data");
+    let backup = cluster.file("backup");
     cluster.stop(1);
     cluster.stop(2);
     copy(&data, &backup);

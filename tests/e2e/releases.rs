@@ -36,7 +36,8 @@ pub async fn restart_with(cluster: &mut Cluster, i: usize, program: PathBuf) -> 
 
 /// Exercises the cluster's operations with one node as the leader.
 async fn exercise_all(cluster: &Cluster, fixtures: &Fixtures, leader: usize, round: &str) {
-    let (text, client) = (format!("{round}, led by {leader}"), cluster.client("payouts-1").rotated(leader));
+    let text = format!("{round}, led by {leader}");
+    let client = cluster.client("payouts-1").rotated(leader);
     released::check_signing(&client, fixtures, &text).await;
     released::check_stored_data(&client, fixtures, &text).await;
     released::check_approvals(cluster, fixtures, leader, &text).await;
@@ -67,7 +68,8 @@ async fn rolling_upgrade_from_the_released_version_keeps_everything_working() {
 
     // Upgrade a second node. Signing continues meanwhile.
     let signing = tokio::spawn({
-        let (client, fixtures) = (cluster.client("payouts-1").rotated(1), fixtures.clone());
+        let client = cluster.client("payouts-1").rotated(1);
+        let fixtures = fixtures.clone();
         async move {
             for n in 0..10 {
                 let text = format!("meanwhile {n}");

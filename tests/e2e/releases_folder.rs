@@ -219,8 +219,10 @@ fn recorded_bundles(cluster: &Cluster) -> Vec<TestBundle> {
 /// Migrates the first node's store, as the release left it, to PostgreSQL. Then migrates it back to an empty disk, with
 /// the same rows.
 async fn to_postgres_and_back(cluster: &mut Cluster, created: &Fixtures) {
-    let (server, dir) = (Postgres::start(ports::free()), cluster.nodes[0].dir.clone());
-    let (config, alone) = (dir.join("node.toml"), std::fs::read_to_string(dir.join("node.toml")).unwrap());
+    let server = Postgres::start(ports::free());
+    let dir = cluster.nodes[0].dir.clone();
+    let config = dir.join("node.toml");
+    let alone = std::fs::read_to_string(dir.join("node.toml")).unwrap();
     let section = replicas::section(
         &dir,
         "database",

@@ -99,11 +99,13 @@ fn output(
     cluster: &Cluster,
     created: &Fixtures,
 ) -> Output {
-    let (dir, run) = (cluster.dir.path(), format!("{label}-{phase}"));
+    let dir = cluster.dir.path();
+    let run = format!("{label}-{phase}");
     let drafted = format!("p-old-{phase}");
     std::fs::write(dir.join("text"), "said by a program").unwrap();
     std::fs::write(dir.join("too-much"), hex::encode(usdc(1, 9, 5_000_000_000))).unwrap();
-    let (mut output, mut wrong) = (Output::new(), Vec::new());
+    let mut output = Output::new();
+    let mut wrong = Vec::new();
     for (exit, call, input) in calls.iter().copied() {
         let args = call.replace("{run}", &run).replace("{drafted}", &drafted);
         let args = args.replace("{token}", created.cards[0].1.as_str()).replace("{request}", &created.request);
@@ -113,7 +115,8 @@ fn output(
         // A program that reads nothing may have ended.
         let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
         let done = child.wait_with_output().unwrap();
-        let (text, output_text) = (String::from_utf8(done.stdout).unwrap(), String::from_utf8_lossy(&done.stderr));
+        let text = String::from_utf8(done.stdout).unwrap();
+        let output_text = String::from_utf8_lossy(&done.stderr);
         if done.status.code() != Some(exit) {
             wrong.push(format!("{run}: {args}: {:?}, not {exit}: {text}{output_text}", done.status.code()));
         }

@@ -130,7 +130,8 @@ async fn connect_twice(cluster: &Cluster, authority: &Authority, client_cert: &I
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tls_keys_written_and_renewed_by_cert_manager_and_certbot_are_accepted() {
     let mut cluster = Cluster::prepare(1);
-    let (dir, uri) = (cluster.nodes[0].dir.clone(), format!("spiffe://{CLUSTER}/node/node-1"));
+    let dir = cluster.nodes[0].dir.clone();
+    let uri = format!("spiffe://{CLUSTER}/node/node-1");
     let roster = std::fs::read_to_string(cluster.file("policy/roster.toml")).unwrap();
     let link = |name: &str, to: &str| {
         std::os::unix::fs::symlink(to, dir.join("..new")).unwrap();
@@ -155,7 +156,8 @@ async fn tls_keys_written_and_renewed_by_cert_manager_and_certbot_are_accepted()
                 .write(&dir.join(&folder), "tls");
             (folder, issued.spki)
         };
-        let ((first, spki), (renewed, _)) = (issue(format!("..{form} 1")), issue(format!("..{form} 2")));
+        let (first, spki) = issue(format!("..{form} 1"));
+        let (renewed, _) = issue(format!("..{form} 2"));
         std::fs::write(cluster.file("policy/roster.toml"), roster.replace(&cluster.nodes[0].tls.spki, &spki)).unwrap();
         link("..data", &first);
         cluster.launch(0, &[]);

@@ -39,7 +39,8 @@ async fn follower_batch_count(cluster: &Cluster) -> u64 {
 /// follower forwards everything to the owner.
 async fn at_follower<T>(cluster: &Cluster, batches: u64, call: impl AsyncFn() -> T) -> T {
     wait_for("the follower does the work", async || {
-        let (before, response) = (follower_batch_count(cluster).await, call().await);
+        let before = follower_batch_count(cluster).await;
+        let response = call().await;
         (follower_batch_count(cluster).await == before + batches).then_some(response)
     })
     .await
@@ -47,7 +48,8 @@ async fn at_follower<T>(cluster: &Cluster, batches: u64, call: impl AsyncFn() ->
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn followers_serve_from_the_owners_state_and_support_rolling_upgrades() {
-    let (mut cluster, server) = (Cluster::prepare(3), Postgres::start(ports::free()));
+    let mut cluster = Cluster::prepare(3);
+    let server = Postgres::start(ports::free());
     let mut all = replicas::prepare(&cluster, &[url(&[server.port], DB), url(&[server.port], DB)]).await;
     (1..3).for_each(|i| cluster.launch(i, &[]));
     all[0].launch();
@@ -56,7 +58,8 @@ async fn followers_serve_from_the_owners_state_and_support_rolling_upgrades() {
     owner(&cluster, &all, None, 1).await;
     cluster.wait_serving(1).await;
     cluster.wait_serving(2).await;
-    let (client, direct) = (cluster.client("payouts-1"), client_at(&cluster, "payouts-1", all[1].direct));
+    let client = cluster.client("payouts-1");
+    let direct = client_at(&cluster, "payouts-1", all[1].direct);
     wait_for("the direct address", async || direct.node().await.ok()).await;
     let fast = create_fast(&client).await;
     make_cards(&direct).await;
@@ -162,8 +165,10 @@ async fn forwarding_preserves_caller_identity(cluster: &Cluster, direct: u16) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn standby_database_missing_commits_is_repaired_by_a_replica_or_detected_by_peers() {
-    let (mut cluster, mut first) = (Cluster::prepare(3), Postgres::start(ports::free()));
-    let (second_port, third_port) = (ports::free(), ports::free());
+    let mut cluster = Cluster::prepare(3);
+    let mut first = Postgres::start(ports::free());
+    let second_port = ports::free();
+    let third_port = ports::free();
     let any = url(&[first.port, second_port, third_port], DB);
     let mut all = replicas::prepare(&cluster, &[any.clone(), any]).await;
     (1..3).for_each(|i| cluster.launch(i, &[]));

@@ -102,7 +102,8 @@ fn proofs_verify_on_every_chain(cluster: &Cluster) {
     );
 
     let taproot = prove("taproot.json", "tap --from 5 --count 2 --with-change");
-    let (receiving, change) = (listed("tap"), listed("tap --change"));
+    let receiving = listed("tap");
+    let change = listed("tap --change");
     assert_eq!(taproot, json!([receiving[0], receiving[1], change[0], change[1]]));
     assert_eq!(
         prove("p2pkh.json", "hot --network bitcoin --type p2pkh --path m/0/5")[0],

@@ -41,8 +41,10 @@ fn intent_with_score(
     expires_at: Option<UnixMillis>,
 ) -> SignedIntent {
     let mut draft = params.draft(client.profile()).unwrap();
-    let (subject, expires_at) = (draft.intent().subject_digest(), expires_at.unwrap_or(draft.intent().expires_at));
-    let (provider, model) = ("risk".parse().unwrap(), "demo-1".parse().unwrap());
+    let subject = draft.intent().subject_digest();
+    let expires_at = expires_at.unwrap_or(draft.intent().expires_at);
+    let provider = "risk".parse().unwrap();
+    let model = "demo-1".parse().unwrap();
     let reported = Attestation { source: provider, subject, model, score: Some(score), verdict: None, expires_at };
     draft.add_attestation(&reported.sign(&SigningKey::ed25519(&SEED)).encode_to_vec()).unwrap();
     draft.sign(client.profile()).unwrap()
@@ -92,8 +94,8 @@ fn cli_queries_providers(cluster: &Cluster) {
         |args: &str| format!("{} source sign {args} --key {}", programs::path("tally").display(), path("source.key"));
     let send_request = |command: &[&str], whole: u128, provider: Option<&str>| {
         std::fs::write(path("tx.hex"), hex::encode(usdc(1, 0, whole * 1_000_000))).unwrap();
-        let (file, provider) =
-            (path("tx.hex"), provider.iter().flat_map(|provider| ["--source", provider]).collect::<Vec<_>>());
+        let file = path("tx.hex");
+        let provider = provider.iter().flat_map(|provider| ["--source", provider]).collect::<Vec<_>>();
         tally_json(cluster, &[command, &["hot", "--evm-tx", &file], &provider].concat())
     };
     let sign = |whole, provider| send_request(&["sign"], whole, provider);
@@ -125,10 +127,8 @@ fn cli_queries_providers(cluster: &Cluster) {
     }
     let digest = "07".repeat(32);
     let screen = |verdict: &str| {
-        let (risk, sanctions) = (
-            stand_in("risk --model demo-1 --score 99"),
-            stand_in(&format!("sanctions --model lists-1 --verdict {verdict}")),
-        );
+        let risk = stand_in("risk --model demo-1 --score 99");
+        let sanctions = stand_in(&format!("sanctions --model lists-1 --verdict {verdict}"));
         tally_json(cluster, &["sign", "notary", "--raw-digest", &digest, "--source", &sanctions, "--source", &risk]).1
     };
     assert_eq!(

@@ -59,7 +59,8 @@ async fn s_3_6_node_restored_from_an_older_copy_is_fenced_until_its_peers_accept
     let mut cluster = Cluster::start_with_production_timings().await;
     let client = cluster.client("payouts-1");
     let fast = create_fast(&client).await;
-    let (data, backup) = (cluster.nodes[2].dir.join("data"), cluster.dir.path().join("backup"));
+    let data = cluster.nodes[2].dir.join("data");
+    let backup = cluster.dir.path().join("backup");
     // Snapshot the disk, then kill the node right after the next signatures, before any heartbeat has reported them.
     cluster.set_paused(2, true);
     copy(&data, &backup);
@@ -134,7 +135,8 @@ async fn rollback_is_detected_under_edition_1() {
 async fn grow_a_restored_log(mut cluster: Cluster) {
     create_fast(&cluster.client("payouts-1")).await;
     cluster.stop(2);
-    let (data, backup) = (cluster.nodes[1].dir.join("data"), cluster.dir.path().join("backup"));
+    let data = cluster.nodes[1].dir.join("data");
+    let backup = cluster.dir.path().join("backup");
     cluster.stop(1);
     copy(&data, &backup);
     cluster.launch(1, &[]);

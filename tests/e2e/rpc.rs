@@ -76,7 +76,8 @@ fn signer(digest: &[u8], signature: &str) -> String {
 
 /// Splits an RLP list into its fields. A nested list is returned as its raw payload.
 fn rlp_fields(list: &[u8]) -> Vec<Vec<u8>> {
-    let (mut rest, mut fields) = (rlp_item(list).0, Vec::new());
+    let mut rest = rlp_item(list).0;
+    let mut fields = Vec::new();
     while !rest.is_empty() {
         let (field, after) = rlp_item(rest);
         fields.push(field.to_vec());
@@ -287,7 +288,8 @@ async fn flood(endpoint: &Endpoint, caller: &Caller) {
     create_fast(&endpoint.client).await;
     let counted = || telemetry::metric_value(&endpoint.cluster, 0, "tally_calls_shed_total{caller=\"client\"}");
     let body = call(7, "personal_sign", json!(["0x68656c6c6f", house])).to_string();
-    let (head, before) = (post_to("/"), counted());
+    let head = post_to("/");
+    let before = counted();
     // The handshakes come first: a body keeps its slot for ten seconds only.
     let flood = join_all((0..FLOOD).map(async |_| caller.connect().await.unwrap())).await;
     // No other call may be under way here. It would take a slot, and one of these would be shed in its place.
@@ -297,7 +299,8 @@ async fn flood(endpoint: &Endpoint, caller: &Caller) {
     for response in join_all(flood.into_iter().map(|stream| exchange_raw(stream, &head, body.as_bytes()))).await {
         let (head, body) = split_response(&response.unwrap());
         assert!(head.starts_with("HTTP/1.1 429 ") && !head.contains("retry-after"), "{head}");
-        let (error, data) = (&body["error"], &body["error"]["data"]);
+        let error = &body["error"];
+        let data = &body["error"]["data"];
         let reported = (&body["id"], &error["code"], &data["reason"]);
         assert_eq!(reported, (&Value::Null, &json!(-32005), &json!("OVERLOADED")));
         assert_eq!((&data["code"], &data["retryAfterMs"]), (&json!("RESOURCE_EXHAUSTED"), &json!(1_000)));

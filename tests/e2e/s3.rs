@@ -17,7 +17,8 @@ fn bucket_with_object_lock_stores_an_archive_over_tls_with_rotating_credentials(
         assert_eq!(s3.get("a/b", range).unwrap(), expected.as_bytes());
     }
 
-    let (archive, mut log) = (testing::archive(s3, 1), Log::new(512));
+    let archive = testing::archive(s3, 1);
+    let mut log = Log::new(512);
     log.0[7] = vec![7; 5 << 20];
     archive.create().unwrap();
     let id = log.write(&archive, 0..512).unwrap();

@@ -102,7 +102,8 @@ async fn request_storm_stays_within_the_limit_and_leaves_the_remaining_budget_us
     (0..cluster.nodes.len()).for_each(|i| cluster.launch(i, &[]));
     cluster.wait_all_serving().await;
     let client = cluster.client("payouts-1");
-    let (hot, cold) = (key("hot"), key("cold"));
+    let hot = key("hot");
+    let cold = key("cold");
     for name in [&hot, &cold] {
         let spec = KeySpec {
             scheme: Scheme::EcdsaSecp256k1,
@@ -126,7 +127,8 @@ async fn request_storm_stays_within_the_limit_and_leaves_the_remaining_budget_us
     for caller in 0..CALLERS {
         let client = cluster.client("payouts-1").rotated(usize::try_from(caller % 3).unwrap());
         let (name, max_total) = if caller % 8 == 0 { (cold.clone(), limit * 3 / 10) } else { (hot.clone(), u128::MAX) };
-        let (stop_condition, numbers) = (stop_condition.clone(), numbers.clone());
+        let stop_condition = stop_condition.clone();
+        let numbers = numbers.clone();
         callers.spawn(async move { call(&client, &name, max_total, &numbers, &stop_condition).await });
     }
     inject_faults(&mut cluster, StdRng::seed_from_u64(seed), &stop_condition).await;

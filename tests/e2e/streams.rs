@@ -23,7 +23,9 @@ impl Watcher {
     /// Returns after the first report, which shows that the node has opened the stream.
     pub async fn start(client: &Client, cursor: &str) -> Self {
         let reports = Arc::new(Mutex::new(Vec::new()));
-        let (client, cursor, collected) = (client.clone(), cursor.to_owned(), reports.clone());
+        let client = client.clone();
+        let cursor = cursor.to_owned();
+        let collected = reports.clone();
         let collect = move |report| {
             collected.lock().unwrap().push(report);
             ControlFlow::Continue(())
@@ -74,7 +76,8 @@ fn completed(reported: &[RequestInfo], id: RequestId) -> bool {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_stream_signs_many_requests_and_changes_are_streamed_from_a_cursor() {
     let mut cluster = Cluster::start().await;
-    let (client, node) = (cluster.client("payouts-1"), cluster.at(0));
+    let client = cluster.client("payouts-1");
+    let node = cluster.at(0);
     let fast = create_fast(&client).await;
     create_board(&client).await;
 

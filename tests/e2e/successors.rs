@@ -27,7 +27,8 @@ async fn launch(cluster: &mut Cluster, nodes: &[usize], env: &[(&str, &str)]) {
 }
 
 async fn veto(cluster: &Cluster, i: usize, bundle: &TestBundle) -> Result<(), ClientError> {
-    let (client, name) = (cluster.at(i), BundleName { version: bundle.bundle.version(), digest: bundle.digest() });
+    let client = cluster.at(i);
+    let name = BundleName { version: bundle.bundle.version(), digest: bundle.digest() };
     client.veto(&client.seal(RequestParams::veto_policy(name).unwrap()).unwrap()).await.map(drop)
 }
 
@@ -44,7 +45,8 @@ async fn reports_split(cluster: &Cluster, i: usize) -> bool {
 /// Proposes a bundle, and kills these nodes when exactly one has voted. Returns that one.
 pub async fn only_one_votes(cluster: &mut Cluster, nodes: &[usize], bundle: &TestBundle) -> usize {
     let mut pauses: Vec<_> = nodes.iter().map(|i| cluster.pause_at(*i, "bundle-vote.before")).collect();
-    let (client, bytes) = (cluster.at(nodes[0]), bundle.bytes());
+    let client = cluster.at(nodes[0]);
+    let bytes = bundle.bytes();
     let proposing = tokio::spawn(async move { client.propose(bytes).await });
     let is_paused = |i: &usize| cluster.nodes[*i].dir.join("bundle-vote.before.reached").exists();
     let position = wait_for("a node is about to vote", async || nodes.iter().position(is_paused)).await;
@@ -59,7 +61,9 @@ pub async fn only_one_votes(cluster: &mut Cluster, nodes: &[usize], bundle: &Tes
 async fn veto_and_rivals_leave_a_successor(edition: u32) {
     let mut cluster = Cluster::prepare_with(FIVE).with_edition(edition);
     let first = admins::sign_first(&cluster, DAY_MS);
-    let (vetoed, left, right) = (change(&first, 2), change(&first, 3), change(&first, 4));
+    let vetoed = change(&first, 2);
+    let left = change(&first, 3);
+    let right = change(&first, 4);
     launch(&mut cluster, &[0], &[]).await;
     assert_eq!(propose(&cluster.at(0), &vetoed).await.unwrap().proposal.state, "ready");
     assert_eq!(reason(veto(&cluster, 0, &vetoed).await), Reason::Participants, "the other four are a quorum");
@@ -159,7 +163,8 @@ async fn a_veto_that_only_one_disk_holds_is_not_final() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_vote_is_finished_after_the_clocks_are_set_back() {
     let (mut cluster, first) = admins::prepare_within(30 * DAY_MS);
-    let (all, next) = ([0, 1, 2], first.next_within(2, RESTRICTIVE, &[ALICE, BOB], 30 * DAY_MS));
+    let all = [0, 1, 2];
+    let next = first.next_within(2, RESTRICTIVE, &[ALICE, BOB], 30 * DAY_MS);
     launch(&mut cluster, &all, &[("TALLY_TEST_CLOCK_OFFSET_MS", &(2 * DAY_MS).to_string())]).await;
     only_one_votes(&mut cluster, &all, &next).await;
     launch(&mut cluster, &all, &[]).await;
@@ -187,7 +192,8 @@ async fn a_missing_consent_is_not_reported_as_a_split() {
     let next = change(&admins::sign_first(&cluster, DAY_MS), 2);
     launch(&mut cluster, &[0, 1, 2], &[]).await;
     let voter = only_one_votes(&mut cluster, &[0, 1, 2], &next).await;
-    let (other, gone) = ((voter + 1) % 3, format!("node-{}=none", (voter + 2) % 3 + 1));
+    let other = (voter + 1) % 3;
+    let gone = format!("node-{}=none", (voter + 2) % 3 + 1);
     consent(&cluster, voter, &["--accept-node", &gone]);
     launch(&mut cluster, &[voter, other], &[]).await;
     wait_until("only a consent is missing", async || {
@@ -232,7 +238,8 @@ async fn announce(
     bundle: &TestBundle,
     certificate: Vec<v1::Statement>,
 ) -> Option<v1::TellBundleResponse> {
-    let (version, digest) = (bundle.bundle.version(), bundle.digest().0.into());
+    let version = bundle.bundle.version();
+    let digest = bundle.digest().0.into();
     let request = v1::TellBundleRequest { version, digest, certificate, ..Default::default() };
     let mut peer = PeerServiceClient::new(raw::as_node(cluster, (i + 1) % 5, i).await);
     peer.tell_bundle(request).await.ok().map(tonic::Response::into_inner)
@@ -265,7 +272,8 @@ mod of_the_release {
         wait_until("the split is reported", async || reports_split(&cluster, 0).await).await;
         assert!(cluster.run_text(5, "tally node status").contains("--accept-revote 1"));
 
-        let (time_locked, next) = (first.next(5, admins::PERMISSIVE, &[ALICE, BOB]), change(&first, 6));
+        let time_locked = first.next(5, admins::PERMISSIVE, &[ALICE, BOB]);
+        let next = change(&first, 6);
         propose(&cluster.at(0), &time_locked).await.unwrap();
         (0..4).for_each(|i| consent(&cluster, i, &["--accept-revote", "1"]));
         consent(&cluster, 4, &["--accept-revote", "2"]);
@@ -297,7 +305,8 @@ mod of_the_release {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_certificate_of_annulled_votes_is_refused() {
         let (mut cluster, first) = released_cluster();
-        let (hidden, next) = (change(&first, 2), change(&first, 3));
+        let hidden = change(&first, 2);
+        let next = change(&first, 3);
         let mut certificate = vote_apart(&mut cluster, &[0, 3], &hidden).await;
         certificate.extend(vote_apart(&mut cluster, &[1, 4], &hidden).await);
         vote_apart(&mut cluster, &[2], &hidden).await;

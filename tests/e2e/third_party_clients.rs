@@ -88,7 +88,8 @@ async fn check_all_content_types(client: &Client, anvil: &Anvil, hot: &str, nonc
         ("0x0", EvmFees::Legacy { gas_price: price }, approve),
     ];
     for (nonce, (kind, fees, input)) in (nonce..).zip(kinds) {
-        let (to, value) = (Some(token), amount(0));
+        let to = Some(token);
+        let value = amount(0);
         let fields = EvmFields { chain_id: CHAIN, nonce, fees, gas_limit: 90_000, to, value, input };
         let params = RequestParams::sign_evm(key("hot"), &format!("eip155:{CHAIN}"), evm_unsigned(&fields));
         let signed = sign(client, params).await.unwrap();
@@ -130,10 +131,12 @@ async fn chain_accepts_transactions_signed_through_stock_clients() {
     // web3.py expects geth's response format, which the endpoint serves at `/geth`.
     let libraries = [(ethers(), endpoint.clone()), (web3py(), format!("{endpoint}/geth"))];
     let libraries: Vec<_> = libraries.into_iter().chain(alloy().map(|alloy| (alloy, endpoint.clone()))).collect();
-    let (mut nonce, mut total) = (0, 0);
+    let mut nonce = 0;
+    let mut total = 0;
     for (program, endpoint) in libraries {
         let paid = pay(program, &cluster, &endpoint, &anvil, 5_000_000);
-        (nonce, total) = (nonce + 1, total + 5_000_000);
+        nonce = nonce + 1;
+        total = total + 5_000_000;
         assert_eq!((&paid["status"], &paid["balance"]), (&1.into(), &total.to_string().into()), "{paid}");
         assert!(paid["from"].as_str().is_some_and(|from| from.eq_ignore_ascii_case(&hot)), "{paid}");
     }
@@ -145,10 +148,12 @@ async fn chain_accepts_transactions_signed_through_stock_clients() {
         let receipt = anvil.send(raw.trim()).await;
         assert_eq!((&receipt["status"], &receipt["to"]), (&"0x1".into(), &ERC20_ADDRESS.into()));
         assert_eq!(receipt["from"], hot.to_lowercase());
-        (nonce, total) = (nonce + 1, total + micro);
+        nonce = nonce + 1;
+        total = total + micro;
     }
     let (used, moved) = check_all_content_types(&client, &anvil, &hot, nonce).await;
-    (nonce, total) = (nonce + used, total + moved);
+    nonce = nonce + used;
+    total = total + moved;
     assert_eq!(anvil.balance(VENDOR).await, total);
     assert_eq!(anvil.balance(&hot).await, 2_000_000_000 - total);
 
@@ -192,7 +197,8 @@ async fn ethers_recovers_the_signer_of_messages_and_typed_data() {
     let spec = in_hsm_of(0, HsmScheme::EcdsaSecp256k1, Purpose::Message);
     let of_hsm = create_hsm(&client, "sealed", &spec).await.unwrap().secp256k1_compressed().unwrap();
 
-    let (mut requested, mut expected) = (Vec::new(), Vec::new());
+    let mut requested = Vec::new();
+    let mut expected = Vec::new();
     let mut add = |kind: &str, content: &str, signature: &[u8], public: &[u8]| {
         requested.push(json!([kind, content, format!("0x{}", hex::encode(signature))]));
         expected.push(Value::String(tally_chains::evm_address(public).unwrap()));

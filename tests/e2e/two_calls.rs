@@ -67,7 +67,8 @@ async fn all_have_results(cluster: &Cluster, requests: &BTreeSet<RequestId>) -> 
 async fn both_schemes_sign_in_two_calls_and_every_node_gets_the_result() {
     let cluster = start().await;
     let leader = cluster.at(0);
-    let (fast, hot) = (create_fast(&leader).await, create_hot(&leader).await);
+    let fast = create_fast(&leader).await;
+    let hot = create_hot(&leader).await;
     let mut requests = BTreeSet::new();
     // The first signature with each key runs a session, and creates the demand for presignatures.
     for n in 0..3 {
@@ -130,7 +131,8 @@ async fn kill_at_any_write_of_the_two_calls_leaves_one_result() {
             cluster.at(1).sign(&demand).await.unwrap();
             wait_pool_filled(&cluster, "hot").await;
 
-            let (intent, survivor) = (payments.next().unwrap(), 1 - victim);
+            let intent = payments.next().unwrap();
+            let survivor = 1 - victim;
             let sessions = stage_count(&cluster, survivor, "hello").await;
             std::fs::write(failpoint_file(&cluster, victim), &place).unwrap();
             assert!(cluster.at(0).sign(&intent).await.is_err(), "node {victim} at {place}");

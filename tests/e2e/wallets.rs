@@ -96,7 +96,8 @@ fn is_valid_by_consensus(line: &str) -> bool {
         script_pubkey_len: script.len() as u32,
         value: *value as i64,
     };
-    let (utxos, transaction): (Vec<_>, _) = (spent.iter().map(utxo).collect(), bytes(&reported["transaction"]));
+    let utxos: Vec<_> = spent.iter().map(utxo).collect();
+    let transaction = bytes(&reported["transaction"]);
     spent.iter().enumerate().all(|(index, (script, value))| {
         verify_with_flags(script, *value, &transaction, Some(&utxos), index, VERIFY_ALL_PRE_TAPROOT | VERIFY_TAPROOT)
             .is_ok()

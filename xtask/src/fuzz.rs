@@ -46,7 +46,8 @@ pub fn run(root: &Path, targets: &[String], time: Duration) -> anyhow::Result<()
     run_step(root, "build, instrumented", &mut build)?;
     let program = fuzz_dir.join(&host).join("fuzz/guided");
     for target in targets {
-        let (corpus, artifacts) = (fuzz_dir.join("corpus").join(target), fuzz_dir.join("artifacts").join(target));
+        let corpus = fuzz_dir.join("corpus").join(target);
+        let artifacts = fuzz_dir.join("artifacts").join(target);
         for directory in [&corpus, &artifacts] {
             std::fs::create_dir_all(directory).with_context(|| format!("cannot make {}", directory.display()))?;
         }

@@ -54,7 +54,8 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
 
 /// Creates the release's folder with the files that are copied, and makes it the newest release.
 fn add_folder(root: &Path, version: &str, commit: &str) -> anyhow::Result<()> {
-    let (released, list) = (root.join("tests/compat"), root.join("tests/compat/versions"));
+    let released = root.join("tests/compat");
+    let list = root.join("tests/compat/versions");
     let versions = fs::read_to_string(&list).with_context(|| format!("cannot read {}", list.display()))?;
     ensure!(
         versions.lines().all(|recorded| recorded != version),
@@ -94,7 +95,8 @@ mod tests {
     #[test]
     fn a_release_is_added_after_the_previous_one_and_only_once() {
         let dir = tempfile::tempdir().unwrap();
-        let (root, edited) = (dir.path(), HAND_EDITED_FILES.map(|name| format!("tests/compat/1.0.0/{name}")));
+        let root = dir.path();
+        let edited = HAND_EDITED_FILES.map(|name| format!("tests/compat/1.0.0/{name}"));
         for file in COPIED_FILES.iter().map(|(from, _)| *from).chain(edited.iter().map(String::as_str)) {
             fs::create_dir_all(root.join(file).parent().unwrap()).unwrap();
             fs::write(root.join(file), file).unwrap();

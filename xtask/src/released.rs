@@ -84,7 +84,8 @@ fn build_programs(root: &Path, commit: &str, programs_dir: &Path) -> anyhow::Res
 
 /// Makes optimised builds of the release and of the current code, and returns their two directories.
 pub fn build_optimised(root: &Path) -> anyhow::Result<(PathBuf, PathBuf)> {
-    let (commit, target) = (commit(root)?, target_dir(root));
+    let commit = commit(root)?;
+    let target = target_dir(root);
     let programs_dir = target.join("released").join(&commit).join("optimised");
     let cargo = || {
         let mut cargo = Command::new("cargo");
@@ -134,7 +135,8 @@ fn copy_profiles(root: &Path, tree: &Path) -> anyhow::Result<()> {
     /// The profiles begin at this line, and are the last tables of a manifest.
     const FIRST_PROFILE_HEADER: &str = "\n[profile.dev]\n";
     let manifest = tree.join("Cargo.toml");
-    let (current, released) = (fs::read_to_string(root.join("Cargo.toml"))?, fs::read_to_string(&manifest)?);
+    let current = fs::read_to_string(root.join("Cargo.toml"))?;
+    let released = fs::read_to_string(&manifest)?;
     let ((_, profiles), (rest, _)) = current
         .split_once(FIRST_PROFILE_HEADER)
         .zip(released.split_once(FIRST_PROFILE_HEADER))
@@ -165,7 +167,8 @@ fn isolate_build(cargo: &mut Command) -> &mut Command {
 /// Moves the programs that are in one directory to another.
 fn move_programs(from: &Path, to: &Path) -> anyhow::Result<()> {
     for program in PROGRAMS {
-        let (from, to) = (from.join(program), to.join(program));
+        let from = from.join(program);
+        let to = to.join(program);
         if from.is_file() {
             fs::rename(&from, &to).with_context(|| format!("cannot move {} to {}", from.display(), to.display()))?;
         }

@@ -45,7 +45,8 @@ fn missing_files_and_anchors_are_reported() {
 fn every_page_must_be_in_the_table_of_contents() {
     let summary = ("docs/SUMMARY.md", "[R](../README.md)\n- [A](x/a.md)");
     let root = folder(&[summary, ("docs/book.toml", ""), ("README.md", ""), ("docs/x/a.md", ""), ("docs/a.md", "")]);
-    let (root, book) = (root.path(), root.path().join("book"));
+    let book = root.path().join("book");
+    let root = root.path();
     assert_eq!(copy_sources(root, &book).unwrap_err().to_string(), "add these pages to docs/SUMMARY.md: docs/a.md");
     fs::remove_file(root.join("docs/a.md")).unwrap();
     copy_sources(root, &book).unwrap();

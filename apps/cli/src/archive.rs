@@ -29,7 +29,9 @@ impl Archive {
         let Self::Status { retention } = self;
         let nodes = client.endpoints().enumerate().filter_map(|(i, endpoint)| Some((endpoint, client.only(i)?)));
         let responses = join_all(nodes.map(async |(endpoint, node)| (endpoint, node.once().archive(retention).await)));
-        let (mut exit, mut lines, mut documents) = (Exit::Done, Vec::new(), Vec::new());
+        let mut exit = Exit::Done;
+        let mut lines = Vec::new();
+        let mut documents = Vec::new();
         for (endpoint, response) in responses.await {
             match response {
                 Ok(info) => {

@@ -87,7 +87,9 @@ impl Batch {
         let text =
             text::read(file).map_err(|e| UsageError(format!("the transactions are neither JSON nor hex: {e}")))?;
         let text = text.replace("\r\n", "\n").replace('\r', "\n");
-        let (mut lines, mut requests, mut senders) = (Vec::new(), Vec::new(), Senders::new());
+        let mut lines = Vec::new();
+        let mut requests = Vec::new();
+        let mut senders = Senders::new();
         for (line, item) in split_transactions(&text) {
             let payload = evm_tx::parse(item.as_bytes()).map_err(|e| UsageError(format!("line {line}: {e}")))?;
             let params = RequestParams::sign_evm(self.key.clone(), &payload.chain, payload.bytes);
@@ -111,7 +113,9 @@ type Senders = BTreeMap<Option<[u8; 20]>, usize>;
 /// Splits a file into transactions, each with the number of its first line. A JSON object may span several lines, and
 /// may be an element of a JSON array. A hex payload ends at a newline, a comma or `]`.
 fn split_transactions(text: &str) -> Vec<(usize, &str)> {
-    let (mut transactions, mut line, mut rest) = (Vec::new(), 1, text);
+    let mut transactions = Vec::new();
+    let mut line = 1;
+    let mut rest = text;
     while let Some(first) = rest.chars().next() {
         let is_separator = first.is_whitespace() || matches!(first, '[' | ']' | ',');
         let length = match first {

@@ -97,7 +97,8 @@ impl Cert {
         match self {
             Self::Authority { dir, cluster, days } => {
                 Authority::create(&dir, &cluster, days)?;
-                let (cert, key) = (dir.join(authority::CERT), dir.join(authority::KEY));
+                let cert = dir.join(authority::CERT);
+                let key = dir.join(authority::KEY);
                 let action =
                     format!("give {} to every node and client, and keep {} offline", cert.display(), key.display());
                 Ok(render_written(&cert)?.next_steps([NextStep::new(Actor::Authority, action)]))
@@ -132,7 +133,8 @@ impl Sign {
 }
 
 fn install_step(subject: &CertSubject, cert: &Path, ca: &Path) -> NextStep {
-    let (cert, ca) = (shell_quote(cert), shell_quote(ca));
+    let cert = shell_quote(cert);
+    let ca = shell_quote(ca);
     match subject {
         CertSubject::Node(name, _) => {
             let action = "wait for the admins' bundle, and join; for a renewal, run `tally cert install` instead";

@@ -159,7 +159,8 @@ pub struct Delete {
 impl Domain {
     /// Runs the command.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
-        let (client, store) = (profile.client()?, IntentStore::for_profile(profile.path()?));
+        let client = profile.client()?;
+        let store = IntentStore::for_profile(profile.path()?);
         match self {
             Self::Create(create) => create.run(&client, &store).await,
             Self::List => Ok(list(&list_from_home_nodes(&client).await?)),
@@ -278,7 +279,9 @@ fn render(domain: &DomainInfo) -> CommandOutput {
 
 fn list(domains: &[DomainInfo]) -> CommandOutput {
     let line = |d: &DomainInfo| {
-        let (name, state, mode) = (d.name.as_str(), &d.state, &d.mode);
+        let name = d.name.as_str();
+        let state = &d.state;
+        let mode = &d.mode;
         format!("{name:<24} {state:<12} {mode:<8} {:<24} {}", d.format, d.home)
     };
     let lines: Vec<String> = domains.iter().map(line).collect();

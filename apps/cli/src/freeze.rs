@@ -68,7 +68,8 @@ fn scope_option(scope: &Scope) -> String {
 impl Freeze {
     /// Runs the command.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
-        let (client, store) = (profile.client()?, IntentStore::for_profile(profile.path()?));
+        let client = profile.client()?;
+        let store = IntentStore::for_profile(profile.path()?);
         let scope = scope(self.key);
         let prepared = store.prepare(&client, RequestParams::freeze(&scope)?.note(&self.note), self.request_id)?;
         let progress = Progress::start(&format!("freezing {scope}"), None);
@@ -125,8 +126,10 @@ fn unstopped_lines(scope: &Scope, unstopped: &Unstopped) -> Vec<String> {
 impl Unfreeze {
     /// Runs the command.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
-        let (client, store) = (profile.client()?, IntentStore::for_profile(profile.path()?));
-        let (scope, mut request) = (scope(self.key), self.request);
+        let client = profile.client()?;
+        let store = IntentStore::for_profile(profile.path()?);
+        let scope = scope(self.key);
+        let mut request = self.request;
         let named = freezes_named_earlier(&client, &store, request.request_id, &scope)?;
         let is_named = |f: &FreezeInfo| named.as_ref().is_none_or(|named| named.contains(&f.name));
         let (mut to_lift, others): (Vec<_>, Vec<_>) =
@@ -204,7 +207,9 @@ fn nothing_to_lift(endpoint: &str, scope: &Scope, remaining: &[String]) -> Clien
     metadata.extend(
         remaining.iter().enumerate().map(|(i, overlapping)| (format!("stays_frozen_{}", i + 1), overlapping.clone())),
     );
-    let (endpoint, reason, code) = (endpoint.to_owned(), Reason::FreezeNotFound, Code::NotFound);
+    let endpoint = endpoint.to_owned();
+    let reason = Reason::FreezeNotFound;
+    let code = Code::NotFound;
     ClientError::Refused(Box::new(Refused { endpoint, reason, code, metadata, retry_after: None }))
 }
 
@@ -233,7 +238,8 @@ async fn active_freezes(client: &Client) -> Result<Vec<FreezeInfo>, ClientError>
     let nodes = (0..client.endpoints().count()).filter_map(|i| client.only(i));
     let responses = join_all(nodes.map(async |node_client| node_client.once().freezes().await)).await;
     let mut merged = BTreeMap::new();
-    let (mut any_responded, mut last_error) = (false, None);
+    let mut any_responded = false;
+    let mut last_error = None;
     for response in responses {
         match response {
             Ok(freezes) => {

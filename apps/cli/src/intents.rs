@@ -220,8 +220,10 @@ pub mod tests {
     }
 
     pub fn refused(reason: Reason) -> Result<(), ClientError> {
-        let (endpoint, metadata) = ("https://127.0.0.1:1".to_owned(), Default::default());
-        let (code, retry_after) = (Code::InvalidArgument, None);
+        let endpoint = "https://127.0.0.1:1".to_owned();
+        let metadata = Default::default();
+        let code = Code::InvalidArgument;
+        let retry_after = None;
         Err(ClientError::Refused(Box::new(Refused { endpoint, reason, code, metadata, retry_after })))
     }
 

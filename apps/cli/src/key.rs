@@ -134,7 +134,8 @@ pub enum Key {
 impl Key {
     /// Runs the command.
     pub async fn run(self, profile: &ProfileArg, out: Printer) -> anyhow::Result<CommandOutput> {
-        let (client, shown) = (profile.client()?, ceremony::Shown::by(&self));
+        let client = profile.client()?;
+        let shown = ceremony::Shown::by(&self);
         let output = self.run_with(client.clone(), profile, out).await?;
         Ok(match shown {
             Some(shown) => shown.warn(&client, output, out).await,

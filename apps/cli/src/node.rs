@@ -65,8 +65,11 @@ pub async fn fetch_signer_health(client: &Client, key: &KeyName) -> Option<Signe
 
 /// Builds the status report. A wrong clock on this machine does not make the cluster unhealthy.
 fn render(survey: &Survey<'_>, verbose: bool) -> CommandOutput {
-    let (responses, reports, local_offset_ms) = (&survey.responses, &survey.reports, survey.local_offset_ms);
-    let (findings, keys) = (findings(responses, reports), signer_health(responses, reports));
+    let responses = &survey.responses;
+    let reports = &survey.reports;
+    let local_offset_ms = survey.local_offset_ms;
+    let findings = findings(responses, reports);
+    let keys = signer_health(responses, reports);
     let voter_availability = VoterAvailability::from_responses(responses, reports);
     let problems: Vec<_> = findings.iter().filter(|one| one.is_critical()).map(ToString::to_string).collect();
     let exit = if problems.is_empty() { Exit::Done } else { Exit::Unavailable };
@@ -366,7 +369,8 @@ pub mod tests {
             (&document["keys"], &document["sessions"], &document["log_size"]),
             (&json!(2), &json!(6), &json!(812))
         );
-        let (hot, cold) = (&document["work"]["keys"][0], &document["work"]["keys"][1]);
+        let hot = &document["work"]["keys"][0];
+        let cold = &document["work"]["keys"][1];
         assert_eq!(
             (&hot["name"], &hot["last_signature_ms"], &hot["age_ms"]),
             (&json!("hot"), &json!(99_910_000), &json!(90_000))

@@ -173,7 +173,8 @@ async fn unsigned_lines(client: &Client, request: &RequestInfo) -> Vec<String> {
 }
 
 fn line(r: &RequestInfo) -> String {
-    let (key, client) = (r.key.as_str(), r.client.as_str());
+    let key = r.key.as_str();
+    let client = r.client.as_str();
     format!("{}  {:<17} {key:<16} {client:<16} {}", r.request_id, r.action, state_text(r))
 }
 

@@ -81,7 +81,8 @@ pub struct Sign {
 impl Sign {
     /// Runs the command.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
-        let (client, store) = (profile.client()?, IntentStore::for_profile(profile.path()?));
+        let client = profile.client()?;
+        let store = IntentStore::for_profile(profile.path()?);
         anyhow::ensure!(
             self.proof.is_some() || self.proof_wait == ProofWait::default(),
             UsageError("--cosignatures, --witness-policy and --proof-wait are for --proof".into())

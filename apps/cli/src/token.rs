@@ -157,7 +157,8 @@ impl Token {
             Self::Recipient(recipient) => return recipient.run(),
             other => other,
         };
-        let (client, store) = (profile.client()?, IntentStore::for_profile(profile.path()?));
+        let client = profile.client()?;
+        let store = IntentStore::for_profile(profile.path()?);
         match command {
             Self::Create(create) => create.run(&client, &store).await,
             Self::Update(update) => update.run(&client, &store).await,

@@ -54,7 +54,8 @@ pub enum Wrap {
 impl Wrap {
     /// Runs the command.
     pub async fn run(self, profile: &ProfileArg, printer: Printer) -> anyhow::Result<CommandOutput> {
-        let (client, store) = (profile.client()?, IntentStore::for_profile(profile.path()?));
+        let client = profile.client()?;
+        let store = IntentStore::for_profile(profile.path()?);
         match self {
             Self::Create(create) => create.run(&client, &store).await,
             Self::Generate(generate) => generate.run(&client, &store, printer).await,

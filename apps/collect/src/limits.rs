@@ -88,7 +88,8 @@ pub struct Slot(Connections, Visitor);
 impl Connections {
     /// Returns `None` if the connection must be closed. A trusted proxy may use all connections.
     pub fn admit(&self, config: &Config, peer: IpAddr) -> Option<Slot> {
-        let (visitor, mut open) = (Visitor::at(peer), self.0.lock());
+        let visitor = Visitor::at(peer);
+        let mut open = self.0.lock();
         let has_room = open.get(&visitor).is_none_or(|count| *count < VISITOR_CONNECTIONS_MAX);
         if open.values().sum::<usize>() >= CONNECTIONS_MAX
             || !(has_room || config.is_trusted_proxy(peer.to_canonical()))
@@ -150,7 +151,8 @@ mod tests {
 
     #[test]
     fn connections_are_bounded_per_visitor_and_in_total() {
-        let (config, connections) = (Config::parse(EXAMPLE.as_bytes()).unwrap(), Connections::default());
+        let config = Config::parse(EXAMPLE.as_bytes()).unwrap();
+        let connections = Connections::default();
         let open =
             |peer: &str| Vec::from_iter(std::iter::from_fn(|| connections.admit(&config, peer.parse().unwrap())));
         let slots = [open("192.0.2.1"), open("127.0.0.1"), open("192.0.2.2")];

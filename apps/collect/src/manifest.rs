@@ -76,7 +76,8 @@ impl Manifest {
 
     /// Fetches every file, and returns a line for each difference. `ca` replaces the system's root certificates.
     pub fn differences(&self, url: &Origin, ca: Option<&Path>) -> anyhow::Result<Vec<String>> {
-        let (agent, mut differences) = (agent(ca)?, Vec::new());
+        let agent = agent(ca)?;
+        let mut differences = Vec::new();
         for (path, entry) in &self.files {
             let address = format!("{}{path}", url.as_str());
             let failed = || format!("cannot fetch {address}");

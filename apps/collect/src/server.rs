@@ -63,11 +63,13 @@ impl Server {
 
     /// Serves until SIGTERM or SIGINT, and then waits for the open connections.
     pub async fn run(self: Arc<Self>) -> anyhow::Result<()> {
-        let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+        let mut terminate = signal(SignalKind::terminate())?;
+        let mut interrupt = signal(SignalKind::interrupt())?;
         let address = self.config.listen;
         let listener = TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address}"))?;
         log(format_args!("listening on {}", listener.local_addr()?));
-        let (connections, mut tasks) = (Connections::default(), JoinSet::new());
+        let connections = Connections::default();
+        let mut tasks = JoinSet::new();
         loop {
             let accepted = tokio::select! {
                 accepted = listener.accept() => accepted,
@@ -110,7 +112,8 @@ impl Server {
     }
 
     async fn respond(&self, request: Request<Incoming>, peer: IpAddr) -> Response<Full<Bytes>> {
-        let (method, path) = (request.method(), request.uri().path());
+        let method = request.method();
+        let path = request.uri().path();
         if matches!(*method, Method::GET | Method::HEAD)
             && let Some(file) = self.site.find(path, request.uri().query().unwrap_or_default())
         {

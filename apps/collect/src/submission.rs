@@ -104,7 +104,8 @@ fn verify(text: &str, url: &Origin, shop: &Shop, now: UnixMillis) -> Result<Tick
 }
 
 fn has_passed(expiry: CardExpiry, now: UnixMillis) -> bool {
-    let (year, month) = (u64::from(expiry.year()), u64::from(expiry.month()));
+    let year = u64::from(expiry.year());
+    let month = u64::from(expiry.month());
     let next_month = UnixMillis::of_day(year + month / 12, month % 12 + 1, 1);
     next_month.is_none_or(|end| end.plus(TIME_ZONE_MAX_MS) <= now)
 }
@@ -116,7 +117,8 @@ mod tests {
     #[test]
     fn card_is_valid_until_its_month_has_ended_everywhere() {
         for (expiry, end) in [("2030-12", "2031-01-01T12:00:00Z"), ("2030-02", "2030-03-01T12:00:00Z")] {
-            let (expiry, end) = (CardExpiry::parse(expiry).unwrap(), UnixMillis::parse_utc(end).unwrap());
+            let expiry = CardExpiry::parse(expiry).unwrap();
+            let end = UnixMillis::parse_utc(end).unwrap();
             assert_eq!((has_passed(expiry, end.minus(1)), has_passed(expiry, end)), (false, true));
         }
     }

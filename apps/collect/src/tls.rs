@@ -14,7 +14,8 @@ use zeroize::Zeroizing;
 
 /// Accepts TLS 1.2 and 1.3.
 pub fn acceptor(TlsFiles { cert, key }: &TlsFiles) -> anyhow::Result<TlsAcceptor> {
-    let (chain, name) = (certificates(cert)?, key.display());
+    let chain = certificates(cert)?;
+    let name = key.display();
     let file = std::fs::metadata(key).with_context(|| format!("cannot read {name}"))?;
     ensure!(
         file.mode() & 0o077 == 0 || is_systemd_or_kubernetes_secret(file.mode(), file.uid()),

@@ -71,9 +71,11 @@ impl Samples {
     }
 
     fn print(&mut self, phase: &str) -> f64 {
-        let ([p50, p99], [baseline50, baseline99]) =
-            (Self::quantiles(&mut self.signing), Self::quantiles(&mut self.baseline));
-        let (count, failed, mib) = (self.signing.len(), self.failed, self.memory / 1024);
+        let [p50, p99] = Self::quantiles(&mut self.signing);
+        let [baseline50, baseline99] = Self::quantiles(&mut self.baseline);
+        let count = self.signing.len();
+        let failed = self.failed;
+        let mib = self.memory / 1024;
         println!(
             "{phase:<8} {count:>5} signed, {failed} failed; p50 {p50:.1} ms, p99 {p99:.1} ms; baseline p50 \
              {baseline50:.2} ms, p99 {baseline99:.2} ms; memory {mib} MiB"
@@ -84,7 +86,9 @@ impl Samples {
 
 /// The healthy client: a signature, a bare call, a pause.
 async fn run_healthy_client(cluster: &Cluster, client: &Client, time: Duration, phase: &str) -> Samples {
-    let (mut samples, began, mut n) = (Samples::default(), Instant::now(), 0_u64);
+    let mut samples = Samples::default();
+    let began = Instant::now();
+    let mut n = 0_u64;
     while began.elapsed() < time {
         let intent = client.sign_intent(message_params(&format!("{phase} {n}"))).unwrap();
         let client = client.rotated(n as usize);
@@ -117,10 +121,12 @@ fn resident_kib(cluster: &Cluster, i: usize) -> u64 {
 
 /// Measures the nodes' capacity: signatures per second with all workers busy.
 async fn capacity(client: &Client, time: Duration) -> f64 {
-    let (began, done) = (Instant::now(), Arc::new(AtomicU64::new(0)));
+    let began = Instant::now();
+    let done = Arc::new(AtomicU64::new(0));
     let mut workers = tokio::task::JoinSet::new();
     for worker in 0..CAPACITY_WORKERS {
-        let (client, done) = (client.rotated(worker), done.clone());
+        let client = client.rotated(worker);
+        let done = done.clone();
         workers.spawn(async move {
             let mut n = 0;
             while began.elapsed() < time {
@@ -150,7 +156,8 @@ async fn flood(clients: Vec<Client>, intents: Vec<SignedIntent>, rate: f64, coun
         if let Some(early) = due.checked_sub(began.elapsed()).filter(|early| *early > Duration::from_millis(2)) {
             tokio::time::sleep(early).await;
         }
-        let (client, counts) = (clients[n % clients.len()].rotated(n).once(), counts.clone());
+        let client = clients[n % clients.len()].rotated(n).once();
+        let counts = counts.clone();
         counts.sent.fetch_add(1, Ordering::Relaxed);
         tokio::spawn(async move {
             let count = match client.sign(&intent).await {
@@ -180,7 +187,8 @@ fn runtime(idle: bool) -> Runtime {
 fn main() {
     let seconds = std::env::args().find_map(|arg| arg.parse().ok()).unwrap_or(SECONDS);
     let time = Duration::from_secs(seconds);
-    let (normal, low) = (runtime(false), runtime(true));
+    let normal = runtime(false);
+    let low = runtime(true);
     let (cluster, client) = normal.block_on(async {
         let cluster = Cluster::start().await;
         let client = cluster.client("payouts-1");

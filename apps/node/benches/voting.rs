@@ -129,8 +129,10 @@ async fn measure() {
         println!("{label:<20} p50 {median:.3} ms, p99 {p99:.3} ms");
         median
     };
-    let (echo, fsync) = (p50("one peer echo"), p50("one grouped fsync"));
-    let (admission, verification) = (p50("one admission"), p50("one verification"));
+    let echo = p50("one peer echo");
+    let fsync = p50("one grouped fsync");
+    let admission = p50("one admission");
+    let verification = p50("one verification");
     let waves = VOTERS.len() as f64 / cores as f64;
     let baseline = echo + fsync + waves * admission + VOTES_NEEDED as f64 * verification;
     let round = p50("the round");

@@ -193,7 +193,8 @@ async fn start_incarnation(
     let earlier = own_record.starts();
     own_record.record_start(boot.start());
     let own_record = Write::PeerState { node: config.name.clone(), state: own_record.encode_to_vec() };
-    let (mut writes, mut entries) = (vec![Write::Incarnation(boot.incarnation), own_record], vec![entry]);
+    let mut writes = vec![Write::Incarnation(boot.incarnation), own_record];
+    let mut entries = vec![entry];
     writes.extend(state_sync::begin(bundle.roster(), &config.name));
     if let Some((first_bundle, envelope)) = first_bundle {
         writes.push(first_bundle);

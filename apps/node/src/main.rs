@@ -377,7 +377,8 @@ async fn run_with_secrets(args: &Args, config: Config) -> anyhow::Result<()> {
     }
     if let Some(out) = &args.restore_request {
         print_line(&format!("request {}", tally_node::request_restore(&config, out).await?))?;
-        let (name, out) = (&config.name, shell_quote(out));
+        let name = &config.name;
+        let out = shell_quote(out);
         let action = "get this request ID from the operator in person, and write a grant on the offline machine";
         let grant = format!("tally-recover grant BACKUP_DIR --request {out} --request-id ID --out {name}.grant");
         return print_steps(&[NextStep::new(Actor::Custodians(name.clone()), action).command(grant)]);
@@ -407,7 +408,8 @@ fn print_completion_or_man(args: &Args) -> anyhow::Result<()> {
 }
 
 fn check_config(file: &std::path::Path) -> anyhow::Result<()> {
-    let (faults, path) = (tally_node::check_config(file), file.display());
+    let faults = tally_node::check_config(file);
+    let path = file.display();
     if faults.is_empty() {
         print_line(&format!("{path} is valid; the HSM was not tested (run `tally hsm doctor` to test it)"))?;
         if let Some(warning) = tally_node::debug_build_warning(&Config::load(file)?) {
@@ -445,7 +447,8 @@ fn run_offline_command(args: &Args, config: &Config) -> anyhow::Result<()> {
         return print_steps(&[start_step(config), others]);
     }
     if let Some([key, peer]) = args.lift_ban.as_deref() {
-        let (key, peer) = (key_name(key)?, node_name(peer)?);
+        let key = key_name(key)?;
+        let peer = node_name(peer)?;
         tally_node::lift_ban(config, &key, &peer)?;
         return print_line(&format!(
             "{peer} is no longer banned for key {key} at this node. If it did cheat, it can resume its attack: \

@@ -185,7 +185,8 @@ async fn reserve_limits<A: Operation>(
     permit: Permit<A>,
     log: LogPermit,
 ) -> Result<(ClearedPermit<A>, Option<UnloggedPermit>), Refusal> {
-    let (work, summary) = (permit.work(), permit.summary(&ctx.bundle()));
+    let work = permit.work();
+    let summary = permit.summary(&ctx.bundle());
     let involves_peers = !work.charges().is_empty() || !permit.approvals().is_empty();
     if involves_peers {
         ctx.check_not_follower()?;

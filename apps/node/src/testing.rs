@@ -57,7 +57,8 @@ pub fn deadline(header: &str) -> Option<Duration> {
 /// empty if the certificate names neither.
 pub fn caller(certificate: &[u8], roster: &Roster) -> (Option<NodeName>, Option<ClientId>, String) {
     let caller = Caller::from_certificate(certificate);
-    let (node, client) = (caller.node(roster), caller.client(roster));
+    let node = caller.node(roster);
+    let client = caller.client(roster);
     (node.map(|node| node.name.clone()), client.map(|client| client.id.clone()), caller.key().to_owned())
 }
 

@@ -41,7 +41,8 @@ impl Archive {
     pub fn run(&self) -> anyhow::Result<CommandOutput> {
         let archives = self.find()?;
         // Find what can fail before the custodians type their recovery shares.
-        let (mut keys, mut opened) = (BTreeMap::new(), Vec::new());
+        let mut keys = BTreeMap::new();
+        let mut opened = Vec::new();
         export::prepare(&self.out)?;
         for (name, archive) in &archives {
             let key =
@@ -50,7 +51,9 @@ impl Archive {
             keys.insert(key.id(), (archive.node.clone(), key));
         }
         let decryptors = self.custody.unlock_keys(&keys.into_values().collect::<Vec<_>>())?;
-        let (mut success, mut lines, mut logs) = (true, Vec::new(), Vec::<Value>::new());
+        let mut success = true;
+        let mut lines = Vec::new();
+        let mut logs = Vec::<Value>::new();
         for (name, archive, key, export) in opened {
             let decryptor = decryptors.iter().find(|it| it.id() == key).context("no recovery key was unlocked")?;
             let log = self.extract(archive, &**decryptor, export).unwrap_or_else(|error| CommandOutput {
@@ -101,7 +104,8 @@ impl Archive {
         if let ([], [problem, ..]) = (catalog.histories.as_slice(), catalog.problems.as_slice()) {
             bail!("{problem}");
         }
-        let (history, mut shown) = (self.choose(&catalog.histories)?, Instant::now());
+        let history = self.choose(&catalog.histories)?;
+        let mut shown = Instant::now();
         let Extraction { exported, problem } = archive.extract(history, export, |done| {
             if shown.elapsed() >= PROGRESS_INTERVAL {
                 progress(&format!("{node}: {done} of {} entries", history.size));
@@ -109,16 +113,20 @@ impl Archive {
             }
         })?;
         // A damaged seal loses no entries if other segments, or an earlier export, have them.
-        let (mut problems, mut warnings) = (Vec::new(), Vec::new());
+        let mut problems = Vec::new();
+        let mut warnings = Vec::new();
         for problem in catalog.problems.iter().chain(&problem) {
             let is_covered = matches!(problem, Problem::Unreadable { entries, .. } if entries.end <= exported.entries);
             if is_covered { &mut warnings } else { &mut problems }.push(problem.to_string());
         }
         warnings.extend(catalog.unsealed.iter().map(|entries| {
-            let (first, last) = (entries.start, entries.end - 1);
+            let first = entries.start;
+            let last = entries.end - 1;
             format!("entries {first} to {last} have no valid seal: the node was still writing them, or it was lost")
         }));
-        let (entries, added, archived_at) = (exported.entries, exported.added, history.written_at);
+        let entries = exported.entries;
+        let added = exported.added;
+        let archived_at = history.written_at;
         if problems.is_empty() {
             // An export from the node may be ahead of the archive.
             exported.finish((entries == history.size).then_some(archived_at))?;

@@ -96,7 +96,8 @@ fn sign(record: &KeyRecord, shares: &BTreeMap<PartyIndex, KeygenOutput>) -> anyh
     let presignatures = run_protocol(signers.iter(), start, |(state_machine, share), from, bytes| {
         state_machine.message(share, from, bytes, &mut rand::rng())
     })?;
-    let (message, path) = (rand::random::<[u8; 32]>().to_vec(), DerivationPath::parse("m/0/1")?);
+    let message = rand::random::<[u8; 32]>().to_vec();
+    let path = DerivationPath::parse("m/0/1")?;
     let input = SignInput { message, path, merkle_root: None, entropy: Digest(rand::random()) };
     let mut partials = Vec::new();
     for (own_index, presignature) in presignatures {
@@ -138,7 +139,9 @@ fn run_protocol<M, O>(
     mut start: impl FnMut(PartyIndex) -> anyhow::Result<(M, Vec<Outgoing>)>,
     step: impl Fn(&mut M, PartyIndex, &[u8]) -> Result<Progress<O>, tally_mpc::Fault>,
 ) -> anyhow::Result<BTreeMap<PartyIndex, O>> {
-    let (mut state_machines, mut queue, mut outputs) = (BTreeMap::new(), VecDeque::new(), BTreeMap::new());
+    let mut state_machines = BTreeMap::new();
+    let mut queue = VecDeque::new();
+    let mut outputs = BTreeMap::new();
     for party in parties {
         let (state_machine, first_messages) = start(party)?;
         state_machines.insert(party, state_machine);

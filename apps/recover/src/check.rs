@@ -14,7 +14,9 @@ use tally_mpc::BareShare;
 
 /// Decrypts a share, and checks it against the public share in its key record.
 pub fn decrypt_share(backup: &Backup, decryptor: &dyn Decryptor) -> Result<BareShare, RecoveryError> {
-    let (record, scalar, node) = (share::record(backup)?, backup.open(decryptor)?, &backup.label.node);
+    let record = share::record(backup)?;
+    let scalar = backup.open(decryptor)?;
+    let node = &backup.label.node;
     let bare_share = record.party(node).and_then(|party| BareShare::new(&record, party, &scalar).ok());
     bare_share.ok_or(RecoveryError::WrongShare { key: record.name, node: node.clone() })
 }
@@ -30,7 +32,8 @@ pub fn file(backup: &Backup, decryptor: &dyn Decryptor) -> anyhow::Result<String
     }
     backup.open(decryptor)?;
     if *kind == BackupKind::Certificate {
-        let (record, KeyCertificate { signed_records }) = (share::record(backup)?, share::certificate(backup)?);
+        let record = share::record(backup)?;
+        let KeyCertificate { signed_records } = share::certificate(backup)?;
         let signed = signed_records.iter().flat_map(|s| &s.signed).filter(|signed| signed.payload == record.to_bytes());
         ensure!(signed.count() == record.participants.len(), RecoveryError::Damaged { field: "certificate" });
         return Ok(format!("the quorum certificate of `{name}`, epoch {version}, matches its key record"));

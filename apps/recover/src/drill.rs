@@ -76,7 +76,8 @@ impl Drill {
     /// success as the latest result.
     pub fn run(&self) -> anyhow::Result<CommandOutput> {
         self.report.iter().try_for_each(|file| check_new(file))?;
-        let (backup_dir, mut report) = (BackupDir::at(&self.backup_dir), Report::default());
+        let backup_dir = BackupDir::at(&self.backup_dir);
+        let mut report = Report::default();
         let (node_label, key) = check::identify_node_and_key(&backup_dir, &self.custody)?;
         let (previous_receipt, read_error) =
             backup_dir.receipt().map_or_else(|error| (None, Some(error)), |previous_receipt| (previous_receipt, None));
@@ -134,7 +135,8 @@ impl Drill {
             receipt.outcome = Outcome::Failed;
             if faults == former_key_faults {
                 lines.push("The share backups are valid, and their old backups may be pruned.".into());
-                (receipt.only_former_key, receipt.proven) = (true, verified);
+                receipt.only_former_key = true;
+                receipt.proven = verified;
             }
         }
         let receipt_result = backup_dir.put_receipt(&serde_json::to_vec_pretty(&receipt)?);
@@ -164,7 +166,8 @@ fn check_files(
     decryptor: &dyn Decryptor,
     report: &mut Report,
 ) -> anyhow::Result<()> {
-    let (names, mut decrypted) = (backup_dir.list()?, BTreeSet::new());
+    let names = backup_dir.list()?;
+    let mut decrypted = BTreeSet::new();
     for (index, file) in names.keys().enumerate() {
         progress(&format!("{} of {}: {file}", index + 1, names.len()));
         match backup_dir.read(file) {
@@ -181,10 +184,8 @@ fn check_files(
             Err(error) => report.add(file, None, Err(error.into())),
         }
     }
-    let (certified_records, retired_records) = (
-        check::latest_records(backup_dir, BackupKind::Certificate)?,
-        check::latest_records(backup_dir, BackupKind::Retirement)?,
-    );
+    let certified_records = check::latest_records(backup_dir, BackupKind::Certificate)?;
+    let retired_records = check::latest_records(backup_dir, BackupKind::Retirement)?;
     for record in certified_records.values().filter(|record| !retired_records.contains_key(&record.public_key)) {
         if record.party(&node_label.node).is_some()
             && !decrypted.contains(&share::label(BackupKind::Share, record, &node_label.node))

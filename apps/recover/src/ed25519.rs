@@ -32,14 +32,16 @@ impl Sign {
     pub fn run(&self) -> anyhow::Result<CommandOutput> {
         let scalar =
             self.scalar().with_context(|| format!("{} is not a valid exported Ed25519 key", self.key.display()))?;
-        let (public_key, message) = (public_point(&scalar), tally_backup_dir::read(&self.message, FILE_MAX_BYTES)?);
+        let public_key = public_point(&scalar);
+        let message = tally_backup_dir::read(&self.message, FILE_MAX_BYTES)?;
         // The tag and the scalar replace the prefix, which the RFC derives from the seed.
         let nonce = hash_to_scalar(&[b"tally/v1/exported-ed25519-nonce", scalar.as_bytes(), &message]);
         let commitment = public_point(&nonce);
         let response = *nonce + *hash_to_scalar(&[&commitment, &public_key, &message]) * *scalar;
         let signature = [commitment, response.to_bytes()].concat();
         PublicKey::from_threshold(&public_key)?.verify(&message, &signature)?;
-        let (public_key, signature) = (hex::encode(public_key), hex::encode(signature));
+        let public_key = hex::encode(public_key);
+        let signature = hex::encode(signature);
         let text = format!("public key  {public_key}\nsignature   {signature}");
         Ok(CommandOutput {
             success: true,
@@ -58,7 +60,8 @@ impl Sign {
             let read = digits.and_then(|digits| hex::decode_to_slice(digits.trim(), &mut *value).ok());
             read.map(|()| value).with_context(|| format!("the key file has no line `{name}` with 64 hex digits"))
         };
-        let (root, chain_code) = (first_field("scalar")?, Digest(*first_field("chain-code")?));
+        let root = first_field("scalar")?;
+        let chain_code = Digest(*first_field("chain-code")?);
         let matches_public_key = public_point(&*derive_child_scalar(&*root, &chain_code, &DerivationPath::default())?)
             == *first_field("public-key")?;
         ensure!(matches_public_key, "the scalar in the file does not match the public key");

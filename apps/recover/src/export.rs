@@ -128,7 +128,8 @@ impl Export {
             );
             return Ok(latest);
         }
-        let (key, ShareSet { record, shares }) = (self.key.clone(), incomplete.last().context("no backup was found")?);
+        let key = self.key.clone();
+        let ShareSet { record, shares } = incomplete.last().context("no backup was found")?;
         let older =
             incomplete.iter().filter(|f| f.record.public_key == record.public_key && f.record.epoch < record.epoch);
         for found in older.rev() {

@@ -38,8 +38,8 @@ impl Grant {
     /// Creates the grant. A damaged file does not block the others, but causes a non-zero exit code.
     pub fn run(&self) -> anyhow::Result<CommandOutput> {
         check_new(&self.out)?;
-        let (restore_request_key, backup_dir) =
-            (tally_backup_dir::read_key(&self.request)?, BackupDir::at(&self.backup_dir));
+        let restore_request_key = tally_backup_dir::read_key(&self.request)?;
+        let backup_dir = BackupDir::at(&self.backup_dir);
         let id: String = self.request_id.split_whitespace().collect();
         ensure!(
             id.eq_ignore_ascii_case(&restore_request_key.id().to_string()),
@@ -48,10 +48,8 @@ impl Grant {
         );
         let (Label { cluster, node, .. }, key) = check::identify_node_and_key(&backup_dir, &self.custody)?;
         let decryptor = self.custody.unlock_key(&node, &key)?;
-        let (certified_records, retired_records) = (
-            check::latest_records(&backup_dir, BackupKind::Certificate)?,
-            check::latest_records(&backup_dir, BackupKind::Retirement)?,
-        );
+        let certified_records = check::latest_records(&backup_dir, BackupKind::Certificate)?;
+        let retired_records = check::latest_records(&backup_dir, BackupKind::Retirement)?;
         // The new machine gets no share of an earlier epoch or of a retired key.
         let is_obsolete = |backup: &Backup| {
             share::record(backup).is_ok_and(|record| {
@@ -60,7 +58,9 @@ impl Grant {
                 has_later_epoch || retired_records.contains_key(&record.public_key)
             })
         };
-        let (mut grant, mut files, mut faults) = (tally_backup_format::Grant::new(key.id()), Vec::new(), Vec::new());
+        let mut grant = tally_backup_format::Grant::new(key.id());
+        let mut files = Vec::new();
+        let mut faults = Vec::new();
         for file in backup_dir.list()?.into_keys() {
             progress(&file);
             let mut add = || {

@@ -37,7 +37,9 @@ pub struct CheckResult {
 impl<'a> HsmBackups<'a> {
     /// Reads the manifests. Unreadable files count as missing.
     pub fn read(backup_dir: &'a BackupDir, node: &NodeName, decryptor: &'a dyn Decryptor) -> anyhow::Result<Self> {
-        let (mut files, mut labels, mut manifests) = (BTreeMap::new(), Vec::new(), Vec::new());
+        let mut files = BTreeMap::new();
+        let mut labels = Vec::new();
+        let mut manifests = Vec::new();
         let matches_node_and_key = |b: &Backup| {
             hsm_backup::is_hsm_backup(b.label.kind) && b.label.node == *node && b.recovery_key == decryptor.id()
         };
@@ -77,10 +79,8 @@ impl<'a> HsmBackups<'a> {
         let reader = Reader { find: &find, decryptor: self.decryptor };
         let key = reader.key(name, *file)?;
         hsm_backup::check_recovery_key(&key.image, self.decryptor.id())?;
-        let (summary, missing) = (
-            keys::verify_keys(&reader, &key).with_context(|| format!("`{name}`"))?,
-            hsm_backup::keys_without_backup(&key.image),
-        );
+        let summary = keys::verify_keys(&reader, &key).with_context(|| format!("`{name}`"))?;
+        let missing = hsm_backup::keys_without_backup(&key.image);
         let missing_note =
             if missing.is_empty() { String::new() } else { format!("; NOT backed up: {}", missing.join(", ")) };
         let text = format!("`{name}`: {summary}{missing_note}; signed at {created_at} by {}", machine.identity());
@@ -91,8 +91,8 @@ impl<'a> HsmBackups<'a> {
 
 /// Checks the key that a file belongs to, or all keys for a manifest.
 pub fn verify(backup: &Backup, backup_dir: &BackupDir, decryptor: &dyn Decryptor) -> anyhow::Result<String> {
-    let (mut backups, is_manifest) =
-        (HsmBackups::read(backup_dir, &backup.label.node, decryptor)?, backup.label.kind == BackupKind::Manifest);
+    let mut backups = HsmBackups::read(backup_dir, &backup.label.node, decryptor)?;
+    let is_manifest = backup.label.kind == BackupKind::Manifest;
     let names = if is_manifest {
         // Check this manifest's own files, even if a later machine's files are also present.
         let (machine, Manifest { created_at, keys, .. }) = Manifest::verify(backup)?;

@@ -76,7 +76,9 @@ impl Keygen {
             "{} differs from the data that was written: check the storage device",
             self.out.display()
         );
-        let (node, id, out) = (&self.node, key.id(), shell_quote(&self.out));
+        let node = &self.node;
+        let id = key.id();
+        let out = shell_quote(&self.out);
         let check_share = format!("tally-recover check-share --recovery-key {out}");
         let mut steps = Vec::new();
         if self.check_copies {
@@ -101,7 +103,8 @@ impl Keygen {
             let action = "give the key's public file to each operator, who adds it to `recipients` under [archive]";
             return NextStep::new(Actor::You, action);
         }
-        let (node, out) = (&self.node, shell_quote(&self.out));
+        let node = &self.node;
+        let out = shell_quote(&self.out);
         let action = "set up the node with this key; for an existing node, set `key` under [recovery] instead";
         NextStep::new(Actor::Operator(node.clone()), action).command(format!(
             "tally node init NODE_DIR --cluster CLUSTER --name {node} --address HOST:PORT --module MODULE --hsm-label \
@@ -124,7 +127,9 @@ impl Keygen {
         let (key, recovery_shares) =
             tally_backup_format::split(&PrivateKey::generate(bits)?, needed, count, &mut rand::rng())?;
         for (share, file) in recovery_shares.iter().zip(&self.recovery_share) {
-            let (number, node, id) = (share.number(), &self.node, key.id());
+            let number = share.number();
+            let node = &self.node;
+            let id = key.id();
             let what = if self.archive_only { "audit log archives" } else { "its backups" };
             let title = format!(
                 "# Recovery share {number} of {count} for {node}; any {needed} decrypt {what}.\n# Recovery key {id}\n"

@@ -69,7 +69,8 @@ impl Split {
             return Ok(if request.is_some() { output } else { output.next_steps(&[step]) });
         };
         let chain_code = write_shares(&found, request.target(), confirmed, out)?;
-        let (name, out) = (&request.target().name, shell_quote(out));
+        let name = &request.target().name;
+        let out = shell_quote(out);
         output.text.push_str(&format!("\n  chain code  {chain_code}\n{out} holds one encrypted share for each node"));
         add_members(&mut output, json!({ "written": true, "chain_code": chain_code.to_string() }));
         Ok(output.next_steps(&[
@@ -117,7 +118,8 @@ fn write_shares(
 }
 
 fn describe(key: &KeyFile, found: &FoundKey, address: &Address) -> CommandOutput {
-    let (format, public_key) = (key.format(), hex::encode(&found.public_key));
+    let format = key.format();
+    let public_key = hex::encode(&found.public_key);
     let FoundKey { scheme, account, path, .. } = found;
     let source_path = account.join(path);
     let extent = if found.chain_code.is_some() { "with all addresses below it" } else { "which has one address" };
@@ -139,7 +141,8 @@ fn describe(key: &KeyFile, found: &FoundKey, address: &Address) -> CommandOutput
 
 fn target_text(ImportTarget { cluster, tenant, name, spec, holders, .. }: &ImportTarget) -> String {
     let nodes = holders.iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ");
-    let (purpose, threshold) = (spec.purpose.as_str(), spec.threshold.t());
+    let purpose = spec.purpose.as_str();
+    let threshold = spec.threshold.t();
     format!("key {name} of tenant {tenant} in cluster {cluster}, purpose {purpose}, {threshold} of {nodes}")
 }
 

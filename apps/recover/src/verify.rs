@@ -33,7 +33,8 @@ impl Verify {
 
     fn check(&self) -> anyhow::Result<CommandOutput> {
         ensure!(!self.file.is_dir(), "{} is a directory: specify a single file, or run a drill", self.file.display());
-        let (backup, backup_dir) = (tally_backup_dir::read_backup(&self.file)?, BackupDir::at(parent_dir(&self.file)));
+        let backup = tally_backup_dir::read_backup(&self.file)?;
+        let backup_dir = BackupDir::at(parent_dir(&self.file));
         let Label { kind, cluster, node, name, version, .. } = &backup.label;
         let record = (*kind == BackupKind::Share).then(|| share::record(&backup)).transpose()?;
         let certified = record.as_ref().map(|record| is_certified(record, &backup_dir)).transpose()?;

@@ -124,7 +124,8 @@ fn append_secp256k1_key(
     let private = Zeroizing::new(child.to_bytes());
     text.hex("private-key", &*private);
     // The last byte says that the public key is compressed.
-    let (payload, mut wif) = (Zeroizing::new([&[wif_version], &private[..], &[1]].concat()), Zeroizing::new([0; 52]));
+    let payload = Zeroizing::new([&[wif_version], &private[..], &[1]].concat());
+    let mut wif = Zeroizing::new([0; 52]);
     bs58::encode(&*payload).with_check().onto(&mut wif[..]).map_err(|error| anyhow!("WIF: {error}"))?;
     text.line("wif", std::str::from_utf8(&*wif)?);
     if path.is_root() {
@@ -150,7 +151,8 @@ fn checksum(descriptor: &str) -> Option<String> {
         let mut groups = 0;
         for byte in chunk {
             let position = DESCRIPTOR_CHARS.find(char::from(*byte))? as u64;
-            (sum, groups) = (step(sum, position & 31), groups * 3 + (position >> 5));
+            sum = step(sum, position & 31);
+            groups = groups * 3 + (position >> 5);
         }
         sum = step(sum, groups);
     }

@@ -44,7 +44,8 @@ fn recover(dir: &Path, key: u8, arguments: &str, code: i32, expected: &str) -> S
 #[test]
 fn either_recipient_appends_to_an_export_and_a_missing_segment_is_named() {
     let temp = tempfile::tempdir().unwrap();
-    let (dir, log) = (temp.path(), Log::new(40));
+    let dir = temp.path();
+    let log = Log::new(40);
     run(dir, 1, ". --out logs", 1, "there is no archive in .");
     let archive = archive(dir, 1);
     run(dir, 1, ". --out logs", 1, "no segments yet");
@@ -88,7 +89,8 @@ fn old_recovery_shares_add_a_recipient_to_a_former_machines_archive() {
 #[test]
 fn user_chooses_between_histories_and_between_machines() {
     let temp = tempfile::tempdir().unwrap();
-    let (dir, restored) = (temp.path(), Log::rewritten(12, 8));
+    let dir = temp.path();
+    let restored = Log::rewritten(12, 8);
     let old = archive(dir, 1);
     Log::new(16).write(&old, 0..16).unwrap();
     restored.write(&old, 0..12).unwrap();

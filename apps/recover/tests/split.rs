@@ -35,7 +35,8 @@ fn exported_key_is_found_with_its_children() {
 #[test]
 fn mistakes_are_explained_without_quoting_a_secret() {
     let dir = tempfile::tempdir().unwrap();
-    let (mistyped, key) = (WORDS.replace("about", "abuot"), "1ab42cc4".repeat(8));
+    let mistyped = WORDS.replace("about", "abuot");
+    let key = "1ab42cc4".repeat(8);
     for (file, text) in [("words", WORDS), ("mistyped", &mistyped), ("wrong", "TREZOR2\n"), ("hex", &key)] {
         std::fs::write(dir.path().join(file), text).unwrap();
     }
@@ -70,7 +71,8 @@ fn typed_secrets_are_not_echoed() {
         .env("PROGRAM", tally_checkout::program(PROGRAM))
         .env("SHELL", "/bin/sh");
     let mut child = script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-    let (mut keyboard, mut screen) = (child.stdin.take().unwrap(), BufReader::new(child.stdout.take().unwrap()));
+    let mut keyboard = child.stdin.take().unwrap();
+    let mut screen = BufReader::new(child.stdout.take().unwrap());
     let mut shown = Vec::new();
     for typed in [&WORDS.replace("about", "abuot"), WORDS, "TREZOR", "visible"] {
         screen.read_until(b'>', &mut shown).unwrap();

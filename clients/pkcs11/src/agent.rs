@@ -67,7 +67,8 @@ impl Agent {
             // Selects r and s instead of DER, as PKCS#11 returns them.
             "marshaling_algorithm": "jws",
         });
-        let (action, target) = (format!("sign with {}", key.name), format!("POST /v1/transit/sign/{}", key.name));
+        let action = format!("sign with {}", key.name);
+        let target = format!("POST /v1/transit/sign/{}", key.name);
         let Signed { signature } = self.call(&action, &target, &body.to_string(), SIGN_TIMEOUT)?;
         let bytes = signature.strip_prefix("vault:v1:").and_then(|text| BASE64_URL_SAFE_NO_PAD.decode(text).ok());
         bytes

@@ -175,7 +175,8 @@ unsafe extern "C" fn get_attribute_value(
     count: CK_ULONG,
 ) -> CK_RV {
     with_token(|token| {
-        let (object, mut result) = (token.object(session, object)?, Ok(()));
+        let object = token.object(session, object)?;
+        let mut result = Ok(());
         // SAFETY: the contract.
         let count = unsafe { slice(template, count) }?.len();
         for index in 0..count {

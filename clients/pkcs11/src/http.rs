@@ -22,7 +22,8 @@ pub struct Response {
 pub fn connect(socket: &Path) -> io::Result<UnixStream> {
     // `UnixStream::connect` has no timeout, and waits forever if the listener's queue is full.
     let descriptor = rustix::net::socket_with(AddressFamily::UNIX, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
-    let (stream, address) = (UnixStream::from(descriptor), SocketAddrUnix::new(socket)?);
+    let stream = UnixStream::from(descriptor);
+    let address = SocketAddrUnix::new(socket)?;
     stream.set_write_timeout(Some(SEND_TIMEOUT))?;
     rustix::io::retry_on_intr(|| rustix::net::connect(&stream, &address))?;
     Ok(stream)
@@ -35,7 +36,8 @@ pub fn exchange(mut stream: UnixStream, target: &str, body: &str, timeout: Durat
     let request = format!("{target} HTTP/1.1\r\n{headers}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
     // `UnixStream` writes with MSG_NOSIGNAL, so a closed connection does not kill the host with SIGPIPE.
     stream.write_all(request.as_bytes())?;
-    let (mut received, mut buffer) = (Vec::new(), [0; 4096]);
+    let mut received = Vec::new();
+    let mut buffer = [0; 4096];
     loop {
         let remaining = deadline.saturating_duration_since(Instant::now());
         if remaining.is_zero() {

@@ -97,7 +97,8 @@ impl Key {
 
 /// Decodes all blocks that have the label, whatever the length of their lines.
 fn pem(text: &str, label: &str) -> Option<Vec<Vec<u8>>> {
-    let (begin, end) = (format!("-----BEGIN {label}-----"), format!("-----END {label}-----"));
+    let begin = format!("-----BEGIN {label}-----");
+    let end = format!("-----END {label}-----");
     let decode = |block: &str| {
         let (lines, _) = block.split_once(&end)?;
         BASE64_STANDARD.decode(lines.split_whitespace().collect::<String>()).ok()
@@ -114,7 +115,8 @@ fn public(scheme: Scheme, info: &[u8]) -> Option<Public> {
         return (parameters == P256 && bytes.len() == 65).then_some(Public::Ec { parameters, point });
     }
     let [modulus, exponent] = Vec::<UintRef>::from_der(bytes).ok()?[..] else { return None };
-    let (modulus, exponent) = (modulus.as_bytes().to_vec(), exponent.as_bytes().to_vec());
+    let modulus = modulus.as_bytes().to_vec();
+    let exponent = exponent.as_bytes().to_vec();
     (modulus.len() == scheme.signature_length()).then_some(Public::Rsa { modulus, exponent })
 }
 
@@ -125,7 +127,9 @@ fn certificate(der: Vec<u8>) -> Option<Certificate> {
     // An optional version precedes the serial number.
     let start = fields.iter().position(|field| field.tag() == Tag::Integer)?;
     let [serial, _algorithm, issuer, _validity, subject, ..] = fields.get(start..)? else { return None };
-    let (serial, issuer, subject) = (serial.to_der().ok()?, issuer.to_der().ok()?, subject.to_der().ok()?);
+    let serial = serial.to_der().ok()?;
+    let issuer = issuer.to_der().ok()?;
+    let subject = subject.to_der().ok()?;
     Some(Certificate { der, serial, issuer, subject })
 }
 

@@ -54,7 +54,8 @@ impl Hash {
     /// The bytes of a DigestInfo before its digest (RFC 8017, section 9.2).
     fn digest_info_prefix(self) -> [u8; 19] {
         // The last number of the object identifier is 1, 2 or 3.
-        let (length, id) = (self.length(), self.length() / 16 - 1);
+        let length = self.length();
+        let id = self.length() / 16 - 1;
         [0x30, 17 + length, 0x30, 13, 0x06, 9, 0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2, id, 0x05, 0, 0x04, length]
     }
 }

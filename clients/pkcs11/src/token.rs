@@ -220,7 +220,8 @@ mod tests {
     fn requests(responses: &[(u16, Value)], test: impl FnOnce(&Token, CK_SESSION_HANDLE)) -> Vec<String> {
         let folder = tempfile::tempdir().unwrap();
         let socket = folder.path().join("agent.sock");
-        let (listener, responses) = (UnixListener::bind(&socket).unwrap(), responses.to_vec());
+        let listener = UnixListener::bind(&socket).unwrap();
+        let responses = responses.to_vec();
         let serve = move |(status, data): (u16, Value)| {
             let (mut stream, _) = listener.accept().unwrap();
             let line = BufReader::new(&stream).lines().next().unwrap().unwrap();
@@ -243,7 +244,8 @@ mod tests {
 
     #[test]
     fn a_key_that_cannot_be_read_hides_no_other_and_is_read_later() {
-        let (list, key) = ((200, json!({"keys": ["a", "b"]})), (200, description("ecdsa-p256", None)));
+        let list = (200, json!({"keys": ["a", "b"]}));
+        let key = (200, description("ecdsa-p256", None));
         let down = (503, Value::Null);
         let paths = requests(&[down.clone(), list.clone(), down, key.clone(), list, key], |token, session| {
             assert_eq!(search(token, session, "b").unwrap_err().code, CKR_DEVICE_ERROR);
@@ -258,7 +260,8 @@ mod tests {
 
     #[test]
     fn an_error_ends_the_operation_and_a_short_signature_is_rejected() {
-        let (list, key) = ((200, json!({"keys": ["a"]})), (200, description("ecdsa-p256", None)));
+        let list = (200, json!({"keys": ["a"]}));
+        let key = (200, description("ecdsa-p256", None));
         let paths = requests(&[list, key, (200, json!({"signature": "vault:v1:AAAA"}))], |token, session| {
             let key = search(token, session, "a").unwrap()[0];
             let start = |key| token.start_signing(session, key, CKM_ECDSA_SHA256, &[]);

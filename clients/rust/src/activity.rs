@@ -72,7 +72,8 @@ impl Client {
         limit: u32,
         page: Option<&str>,
     ) -> Result<Indexed<Vec<(RequestInfo, Option<RequestDetails>)>>, ClientError> {
-        let (tenant, page_token) = (self.tenant_filter(Tenants::Own), page.unwrap_or_default().into());
+        let tenant = self.tenant_filter(Tenants::Own);
+        let page_token = page.unwrap_or_default().into();
         let request = v1::SearchRequestsRequest { tenant, filter: Some(filter), page_size: limit, page_token };
         let send = |c, r: v1::SearchRequestsRequest| async move {
             ActivityServiceClient::new(c).max_decoding_message_size(RESPONSE_MAX_BYTES).search_requests(r).await
@@ -100,7 +101,8 @@ impl Client {
         language: &str,
         page: Option<&str>,
     ) -> Result<Indexed<Vec<u8>>, ClientError> {
-        let (tenant, page_token) = (self.tenant_filter(tenants), page.unwrap_or_default().into());
+        let tenant = self.tenant_filter(tenants);
+        let page_token = page.unwrap_or_default().into();
         let request = v1::ExportRequestsRequest { tenant, filter: Some(filter), language: language.into(), page_token };
         let send = |c, r: v1::ExportRequestsRequest| async move {
             ActivityServiceClient::new(c).max_decoding_message_size(RESPONSE_MAX_BYTES).export_requests(r).await
@@ -154,8 +156,11 @@ impl Client {
                 want: "it must be up to 128 letters, digits and ._:/-",
             });
         }
-        let (profile, intent_digest) = (self.profile(), self.find_request(id).await?.intent_digest);
-        let (cluster, tenant, client) = (profile.cluster.clone(), profile.tenant.clone(), profile.client.clone());
+        let profile = self.profile();
+        let intent_digest = self.find_request(id).await?.intent_digest;
+        let cluster = profile.cluster.clone();
+        let tenant = profile.tenant.clone();
+        let client = profile.client.clone();
         let outcome = Outcome {
             cluster,
             tenant,
@@ -189,7 +194,9 @@ impl Client {
     ) -> Result<Vec<(String, ClientError)>, ClientError> {
         balances.sort_by(|a, b| a.subject().cmp(&b.subject()));
         let profile = self.profile();
-        let (cluster, tenant, client) = (profile.cluster.clone(), profile.tenant.clone(), profile.client.clone());
+        let cluster = profile.cluster.clone();
+        let tenant = profile.tenant.clone();
+        let client = profile.client.clone();
         let envelope = Balances { cluster, tenant, client, at, balances }.sign(profile.intent_key()?);
         if Balances::read_unverified(&envelope).is_none() {
             let want = "it must list up to 4,096 decimal amounts, one for each key, chain and asset";

@@ -91,7 +91,8 @@ impl Client {
 }
 
 fn backups(b: v1::GetBackupsResponse) -> Result<BackupsInfo, BadField> {
-    let (time, text) = (|ms| (ms != 0).then_some(UnixMillis(ms)), |text: String| (!text.is_empty()).then_some(text));
+    let time = |ms| (ms != 0).then_some(UnixMillis(ms));
+    let text = |text: String| (!text.is_empty()).then_some(text);
     let item = |v1::BackupItem { kind, name, version, state, why, made_ms }| BackupItem {
         kind,
         name,

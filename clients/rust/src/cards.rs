@@ -160,7 +160,9 @@ pub(crate) fn card_info(r: v1::GetTokenResponse) -> Result<CardInfo, BadField> {
 }
 
 pub(crate) fn revealed_card(r: v1::RevealResponse) -> Result<RevealedCard, BadField> {
-    let (value, sent, mut details) = (SecretBytes::new(r.value), r.details.unwrap_or_default(), CardDetails::new());
+    let value = SecretBytes::new(r.value);
+    let sent = r.details.unwrap_or_default();
+    let mut details = CardDetails::new();
     details.expiry = sent.expiry;
     details.holder = sent.holder.map(Zeroizing::new);
     details.transaction_id = sent.transaction_id.map(Zeroizing::new);

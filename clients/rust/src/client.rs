@@ -172,7 +172,8 @@ impl Client {
             SigningServiceClient::new(c).max_decoding_message_size(SUMMARY_MAX_BYTES).sign(r).await
         };
         let key = &intent.intent().key;
-        let (signers, timeouts) = (self.signers(), Timeouts::for_signing(intent.intent()));
+        let signers = self.signers();
+        let timeouts = Timeouts::for_signing(intent.intent());
         let (signed, endpoint) =
             signers.call_from(signers.cached_home_index(key), timeouts, request, send, response::signed).await?;
         if signed.home.is_some() {
@@ -355,7 +356,8 @@ impl Client {
         let mut plan = RetryPlan::new(self.links.len(), self.attempts_max);
         let order = self.hung.call_order(&self.links);
         let mut failure: Option<ClientError> = None;
-        let (mut quorum_failures, mut home_hangs) = (0, 0);
+        let mut quorum_failures = 0;
+        let mut home_hangs = 0;
         // A call skips at most one stalled disk and then waits, because all disks may be slow together.
         let mut may_skip = self.links.len() > 1 && self.attempts_max > 1 && timeouts.probe != ProbeTimeouts::LONG;
         while let Some(next) = plan.next(getrandom::u32().map_err(|_| ClientError::Randomness)?) {

@@ -15,9 +15,11 @@ pub(crate) const SUMMARY_MAX_BYTES: usize = 3 * CONTENT_MAX_BYTES;
 pub(crate) async fn upload(channel: &TimedChannel, intent: &Intent) -> Result<(), Status> {
     let Some(content) = intent.detached else { return Ok(()) };
     let mut service = ContentServiceClient::new(channel.clone());
-    let (sha256, size) = (content.sha256().0, content.size() as u64);
+    let sha256 = content.sha256().0;
+    let size = content.size() as u64;
     // The first call only queries the upload offset, because a request that is pending approval is resent many times.
-    let (mut offset, mut piece) = (0, [].as_slice());
+    let mut offset = 0;
+    let mut piece = [].as_slice();
     loop {
         let request = v1::PutContentRequest { sha256: sha256.into(), size, offset, piece: piece.into() };
         let received = service.put_content(request).await.map_err(explain)?.into_inner().received;

@@ -58,7 +58,8 @@ impl Client {
     /// # Errors
     /// [`ClientError`].
     pub async fn log_timestamps(&self) -> Result<Vec<LogTimestamp>, ClientError> {
-        let (mut all, mut page) = (Vec::new(), 0);
+        let mut all = Vec::new();
+        let mut page = 0;
         let (Some(node), Some(link)) = (self.pinned(0), self.first_link()) else { return Ok(all) };
         for _ in 0..PAGES_MAX {
             let response = node.log_evidence(page, 0).await?;

@@ -26,7 +26,8 @@ fn client_cert_problem(pem: &[u8], now: UnixMillis) -> Option<String> {
     let (_, pem) = parse_x509_pem(pem).ok()?;
     let validity = pem.parse_x509().ok()?.validity().clone();
     let moment = |seconds: i64| UnixMillis(u64::try_from(seconds).unwrap_or_default().saturating_mul(1_000));
-    let (begin, end) = (moment(validity.not_before.timestamp()), moment(validity.not_after.timestamp()));
+    let begin = moment(validity.not_before.timestamp());
+    let end = moment(validity.not_after.timestamp());
     if now < begin {
         return Some(format!(
             "the profile's TLS certificate is not valid before {begin}, and this machine's clock shows {now}: set \

@@ -113,7 +113,8 @@ impl Client {
     where
         Answer: Future<Output = Result<tonic::Response<W>, tonic::Status>>,
     {
-        let (mut answers, mut unavailable) = (Vec::new(), None);
+        let mut answers = Vec::new();
+        let mut unavailable = None;
         for index in 0..self.endpoints().count() {
             let Some(node) = self.pinned(index) else { continue };
             match node.call(timeouts, request.clone(), &send, &read).await {

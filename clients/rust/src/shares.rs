@@ -50,6 +50,7 @@ impl Client {
 
 fn read(response: v1::ChangeSharesResponse) -> Result<NewShares, BadField> {
     let behind = response.behind.iter().map(|node| NodeName::parse(node).map_err(|_| BadField("behind")));
-    let (behind, rule) = (behind.collect::<Result<_, _>>()?, Some(response.rule).filter(|rule| !rule.is_empty()));
+    let behind = behind.collect::<Result<_, _>>()?;
+    let rule = Some(response.rule).filter(|rule| !rule.is_empty());
     Ok(NewShares { epoch: Epoch(response.epoch), switched: response.switched, rule, behind })
 }

@@ -99,7 +99,8 @@ impl Client {
             match self.await_open(&link, opening).await {
                 Ok(Ok((receiver, opened))) => {
                     let v1::BatchTokenizeResponse { rule, lines_done, accepts_details, .. } = opened;
-                    let (sender, endpoint) = (Some(sender), link.endpoint.to_string());
+                    let sender = Some(sender);
+                    let endpoint = link.endpoint.to_string();
                     return Ok(CardStream { sender, receiver, endpoint, accepts_details, rule, lines_done });
                 }
                 Ok(Err(status)) => failure = Some(more_informative(failure, self.retriable(&link.endpoint, &status)?)),

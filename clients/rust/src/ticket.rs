@@ -93,7 +93,8 @@ impl Ticket {
         if contains_pan(subject.as_str().as_bytes()) {
             return Err(ClientError::Order { field: "subject", want: CARD_NUMBER_HINT });
         }
-        let (id, expires_at_ms) = (random_request_id()?.to_string(), now().plus(LIFETIME_MAX_MS).0);
+        let id = random_request_id()?.to_string();
+        let expires_at_ms = now().plus(LIFETIME_MAX_MS).0;
         Ok(Self { id, audience: audience.into(), domain, subject, expires_at_ms, return_url: None })
     }
 
@@ -117,7 +118,8 @@ impl Ticket {
         let parts = text.split_once('.').filter(|_| text.len() <= TEXT_MAX_BYTES);
         let (payload, signature) = parts.ok_or(BadTicket::Malformed)?;
         let decode = |part| URL_SAFE_NO_PAD.decode(part).map_err(|_| BadTicket::Malformed);
-        let (payload, signature) = (decode(payload)?, decode(signature)?);
+        let payload = decode(payload)?;
+        let signature = decode(signature)?;
         let signed = pae(PAYLOAD_TYPE, &payload);
         if !keys.iter().any(|key| key.verify(&signed, &signature).is_ok()) {
             return Err(BadTicket::Signature);
@@ -175,7 +177,8 @@ pub fn repeatable_intents(
     let mut starts = vec![start_of(now), start_of(now.minus(PERIOD_MS))];
     starts.extend(Some(start_of(now.plus(CLOCK_TOLERANCE_MS))).filter(|start| *start != start_of(now)));
     let sign = |not_before: UnixMillis| {
-        let (expires_at, intent) = (not_before.plus(INTENT_VALIDITY_MAX_MS), signed.intent().clone());
+        let expires_at = not_before.plus(INTENT_VALIDITY_MAX_MS);
+        let intent = signed.intent().clone();
         let body = Intent { not_before, expires_at, ..intent }.to_bytes();
         let envelope = profile.intent_key()?.seal(tally_domain::intent::PAYLOAD_TYPE, body);
         SignedIntent::from_bytes(&envelope.encode_to_vec(), profile)
@@ -212,8 +215,10 @@ mod tests {
     fn ticket_verifies_only_unchanged_for_its_audience_and_in_its_time() {
         for key in [SigningKey::ed25519(&[7; 32]), SigningKey::p256(&[9; 32]).unwrap()] {
             let keys = [SigningKey::ed25519(&[8; 32]).verifying_key(), key.verifying_key()];
-            let (ticket, profile) = (ticket(), profile(key));
-            let (text, end) = (ticket.sign(&profile).unwrap(), UnixMillis(ticket.expires_at_ms));
+            let ticket = ticket();
+            let profile = profile(key);
+            let text = ticket.sign(&profile).unwrap();
+            let end = UnixMillis(ticket.expires_at_ms);
             let verify = |text: &str, at| Ticket::verify(text, &keys, FORM, at);
             assert_eq!(verify(&text, end.minus(1)), Ok(ticket.clone()));
             assert_eq!(verify(&text, end), Err(BadTicket::Expired));
@@ -236,7 +241,8 @@ mod tests {
 
     #[test]
     fn intent_is_rebuilt_for_four_minutes_and_by_a_collector_whose_clock_is_behind() {
-        let (profile, id) = (profile(SigningKey::p256(&[9; 32]).unwrap()), ticket().request_id("tokenize"));
+        let profile = profile(SigningKey::p256(&[9; 32]).unwrap());
+        let id = ticket().request_id("tokenize");
         let call = Call::Tokenize { card: Digest([1; 32]) };
         let params = RequestParams::tokens("cards".parse().unwrap(), "", call).request_id(id);
         let at = |ms| repeatable_intents(params.clone(), &profile, UnixMillis(ms)).unwrap();

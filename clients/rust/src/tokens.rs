@@ -101,7 +101,8 @@ impl BoundCard {
 
     /// The commitment that the intent holds.
     pub fn commitment(&self) -> Digest {
-        let (number, subject) = (self.number.expose(), self.subject.as_ref());
+        let number = self.number.expose();
+        let subject = self.subject.as_ref();
         if self.details.is_empty() {
             commitment(&self.salt, number, subject)
         } else {

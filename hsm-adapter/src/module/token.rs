@@ -241,8 +241,8 @@ impl Pkcs11Token {
 
     /// A new session of this process's login.
     pub fn open_session(&self) -> Result<OpenSession, Fault> {
-        let (init_generation, number) =
-            (self.module.init_generation(), NEXT_SESSION_NUMBER.fetch_add(1, Ordering::Relaxed));
+        let init_generation = self.module.init_generation();
+        let number = NEXT_SESSION_NUMBER.fetch_add(1, Ordering::Relaxed);
         Ok(OpenSession { session: self.module.context.open_rw_session_no_drop(self.slot())?, init_generation, number })
     }
 

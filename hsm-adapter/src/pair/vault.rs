@@ -20,9 +20,11 @@ impl HsmPair {
         &self,
         call: impl Fn(&dyn Hsm) -> Pending<Result<(), HsmError>>,
     ) -> Pending<Result<(), HsmError>> {
-        let (primary_result, standby_result) = (call(&*self.primary), self.on_standby(&call));
+        let primary_result = call(&*self.primary);
+        let standby_result = self.on_standby(&call);
         Box::pin(async move {
-            let (primary_result, standby_result) = (primary_result.await, standby_result.await);
+            let primary_result = primary_result.await;
+            let standby_result = standby_result.await;
             primary_result.and(standby_result)
         })
     }

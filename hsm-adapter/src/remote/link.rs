@@ -100,7 +100,8 @@ impl Link {
         timeout: Duration,
         request: &impl Serialize,
     ) -> Pending<Result<T, HsmError>> {
-        let (response, outgoing) = (self.queue(operation, timeout, request), Arc::clone(&self.outgoing));
+        let response = self.queue(operation, timeout, request);
+        let outgoing = Arc::clone(&self.outgoing);
         Box::pin(async move {
             yield_once().await;
             outgoing.flush();

@@ -125,7 +125,8 @@ fn supervise(
     };
     process_state.set_serving(&first.link, first.process.id());
     drop(connected.send(Ok(identity.clone())));
-    let (mut running, mut short_lived_processes) = (first, 0);
+    let mut running = first;
+    let mut short_lived_processes = 0;
     loop {
         let started_at = running.started_at;
         let run = || run_until_stopped(config, process_state, running);
@@ -276,7 +277,8 @@ pub fn stop_and_explain(e: HsmError, config: &RemoteConfig, mut process: Process
         HsmError::Device { .. } | HsmError::Down { .. }
             if link.wait_for_close(Duration::ZERO) && !link.has_responded() =>
         {
-            let (module, exit_status) = (config.module.display(), process.wait_or_kill());
+            let module = config.module.display();
+            let exit_status = process.wait_or_kill();
             let reason = format!(
                 "the PKCS#11 module `{module}` did not initialise, or did not reach its HSM: its process has \
                  ended ({exit_status}); check its configuration, and try it with `tally hsm doctor`"
@@ -322,7 +324,8 @@ mod tests {
 
     #[test]
     fn backoff_resets_only_after_a_process_has_run_long_enough() {
-        let (mut short_lived_processes, uptime) = (8, Duration::from_millis(20));
+        let mut short_lived_processes = 8;
+        let uptime = Duration::from_millis(20);
         reset_backoff_if_stable(&mut short_lived_processes, Instant::now() + STABLE_UPTIME, || ());
         assert_eq!(short_lived_processes, 8);
         reset_backoff_if_stable(&mut short_lived_processes, Instant::now() + uptime, || std::thread::sleep(uptime));

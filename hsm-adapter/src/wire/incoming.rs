@@ -42,7 +42,8 @@ mod tests {
     #[test]
     fn one_read_fetches_everything_and_consumed_bytes_are_wiped() {
         let mut incoming = Incoming::new(&b"secret, more"[..]);
-        let (mut first, mut rest) = ([0; 6], Vec::new());
+        let mut first = [0; 6];
+        let mut rest = Vec::new();
         incoming.read_exact(&mut first).unwrap();
         assert_eq!((&first, incoming.source, &incoming.buffer[..12]), (b"secret", &[][..], &b"\0\0\0\0\0\0, more"[..]));
         incoming.read_to_end(&mut rest).unwrap();

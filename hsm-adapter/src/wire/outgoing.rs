@@ -135,7 +135,8 @@ impl Outgoing {
     fn drain(&self, backlog: &mut MutexGuard<'_, Backlog>) {
         backlog.state = State::Writing;
         while !backlog.frames.is_empty() {
-            let (count, mut sent) = (backlog.frames.len().min(FRAMES_PER_WRITE_MAX), backlog.sent_bytes);
+            let count = backlog.frames.len().min(FRAMES_PER_WRITE_MAX);
+            let mut sent = backlog.sent_bytes;
             let mut frames: VecDeque<_> = backlog.frames.drain(..count).collect();
             let outcome = MutexGuard::unlocked(backlog, || self.write(&frames, sent));
             match outcome {
@@ -206,7 +207,8 @@ mod tests {
     fn frames_are_sent_by_a_flush_or_when_they_fill_a_write() {
         let (node_socket, mut hsmd_socket) = UnixStream::pair().unwrap();
         hsmd_socket.set_nonblocking(true).unwrap();
-        let (outgoing, mut received) = (Outgoing::new(node_socket, FRAME_MAX_BYTES), [0; 64]);
+        let outgoing = Outgoing::new(node_socket, FRAME_MAX_BYTES);
+        let mut received = [0; 64];
         assert!(outgoing.push(1, frame(1, 2)) && outgoing.push(2, frame(2, 1)));
         assert_eq!(hsmd_socket.read(&mut received).unwrap_err().kind(), ErrorKind::WouldBlock);
         outgoing.flush();
@@ -222,7 +224,8 @@ mod tests {
         // Some frames are larger than the reader's buffer, and together they are larger than the socket's.
         let body = |sender: u8, id: u64| vec![sender; 1 + usize::try_from(id * id * 3).unwrap()];
         let (node_socket, hsmd_socket) = UnixStream::pair().unwrap();
-        let (outgoing, mut incoming) = (Outgoing::new(node_socket, usize::MAX), Incoming::new(hsmd_socket));
+        let outgoing = Outgoing::new(node_socket, usize::MAX);
+        let mut incoming = Incoming::new(hsmd_socket);
         let received: Vec<_> = std::thread::scope(|scope| {
             let outgoing = &outgoing;
             scope.spawn(|| outgoing.send_backlog());

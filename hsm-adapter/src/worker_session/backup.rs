@@ -95,7 +95,8 @@ impl WorkerSession {
         }
         let _changing = self.lock_exclusive()?;
         self.require_identity_key(key)?;
-        let (session, mut temporaries) = (self.session()?, Temporaries::new());
+        let session = self.session()?;
+        let mut temporaries = Temporaries::new();
         let outcome = work(&mut temporaries);
         // An extractable key must not be left behind. Reporting the session as lost closes it, which also destroys its
         // objects.
@@ -117,7 +118,8 @@ impl WorkerSession {
         key: Key,
         carrier: ObjectHandle,
     ) -> Result<(Vec<u8>, Option<PublicKey>), Fault> {
-        let (session, wrapping) = (self.session()?, self.wrapping_mechanism(key)?);
+        let session = self.session()?;
+        let wrapping = self.wrapping_mechanism(key)?;
         let Key::Signing(_, scheme) = key else {
             return Ok((session.wrap_key(&wrapping, carrier, self.generate_temporary(temporaries, false)?)?, None));
         };
@@ -186,7 +188,8 @@ impl WorkerSession {
             Attribute::ModulusBits(IMPORT_RSA_BITS.into()),
             Attribute::PublicExponent(RSA_EXPONENT.to_vec()),
         ];
-        let (session, oaep) = (self.session()?, Mechanism::RsaPkcsOaep(oaep()));
+        let session = self.session()?;
+        let oaep = Mechanism::RsaPkcsOaep(oaep());
         let (public, private) =
             session.generate_key_pair(&Mechanism::RsaPkcsKeyPairGen, &public, &self.unwrapping_key_template())?;
         temporaries.extend([private, public]);

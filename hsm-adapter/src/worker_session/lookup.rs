@@ -16,7 +16,8 @@ impl WorkerSession {
     /// Like [`Self::find`], but first tries the handle under which any session last saw the key. The caller must hold
     /// the exclusive object lock.
     pub(super) fn locate(&self, key: Key) -> Result<Option<ObjectHandle>, Fault> {
-        let (session, hints) = (self.session()?, &self.shared.token.hints);
+        let session = self.session()?;
+        let hints = &self.shared.token.hints;
         // A new session searches for the identity key, as a test of the HSM.
         let hint = hints.get(key).filter(|_| key != Key::Identity);
         // The attributes include the class, ID and label, so a handle that means another object here fails.

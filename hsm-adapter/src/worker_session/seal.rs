@@ -132,7 +132,8 @@ fn sealed(
 ) -> Result<Vec<u8>, Fault> {
     let iv_mode = worker.gcm_iv();
     let iv = if iv_mode == GcmIv::Caller { worker.fresh_iv(session)? } else { [0; IV_BYTES] };
-    let (mut actual_iv, digest) = (iv, digest(key, aad, plaintext));
+    let mut actual_iv = iv;
+    let digest = digest(key, aad, plaintext);
     let digest_and_plaintext = SecretBytes::new([&digest, plaintext].concat());
     let encrypted = encrypt(session, handle, iv_mode, &mut actual_iv, aad, digest_and_plaintext.expose())?;
     // An HSM that generates the IV must have overwritten ours. Any other HSM must leave ours unchanged.

@@ -124,7 +124,8 @@ impl WorkerSession {
     /// a fresh key encrypts the text.
     pub fn transfer_proof(&self) -> Result<Proof, Fault> {
         let _changing = self.lock_exclusive()?;
-        let (session, key) = (self.session()?, self.generate_wrappable_key(&[Attribute::Encrypt(true)])?);
+        let session = self.session()?;
+        let key = self.generate_wrappable_key(&[Attribute::Encrypt(true)])?;
         let mut iv = [0; IV_BYTES];
         let sealed = gcm::encrypt(session, key, self.gcm_iv(), &mut iv, PROOF_PLAINTEXT, PROOF_PLAINTEXT);
         let wrapped = self.wrap_under_transfer_key(key);

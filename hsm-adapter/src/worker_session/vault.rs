@@ -157,7 +157,8 @@ impl WorkerSession {
     pub(super) fn test_vault_key(&self, session: &Session, key: VaultKey, handle: ObjectHandle) -> Result<(), Fault> {
         match key {
             VaultKey::Index(_) => {
-                let (one, again) = (hmac(session, handle, PROBE)?, hmac(session, handle, PROBE)?);
+                let one = hmac(session, handle, PROBE)?;
+                let again = hmac(session, handle, PROBE)?;
                 if one == again {
                     Ok(())
                 } else {
@@ -233,7 +234,8 @@ impl WorkerSession {
         if key.wrapped.len() != WRAPPED_BYTES {
             return Err(HsmError::Integrity.into());
         }
-        let (kek, template) = (self.wrapping_key(key.kek)?, self.unwrap_template(template));
+        let kek = self.wrapping_key(key.kek)?;
+        let template = self.unwrap_template(template);
         let unwrap = || Ok(self.session()?.unwrap_key(&Mechanism::AesKeyWrap, kek, &key.wrapped, &template)?);
         match unwrap() {
             // Either the data or the HSM is faulty. If the KEK-W works for another key and fails here again, it is the

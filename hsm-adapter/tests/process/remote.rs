@@ -147,10 +147,13 @@ fn process_killed_under_load_is_replaced_without_wrong_results() {
     let fixture = Fixture::new();
     let hsm = fixture.provisioned();
     wait(hsm.create_sealing_key(KEY)).unwrap();
-    let (stop, done) = (AtomicBool::new(false), AtomicUsize::new(0));
+    let stop = AtomicBool::new(false);
+    let done = AtomicUsize::new(0);
     std::thread::scope(|scope| {
         for caller in 0..8_u8 {
-            let (hsm, stop, done) = (&hsm, &stop, &done);
+            let hsm = &hsm;
+            let stop = &stop;
+            let done = &done;
             scope.spawn(move || {
                 while !stop.load(Ordering::Relaxed) {
                     let plain = [caller; 100];
@@ -184,7 +187,8 @@ fn stopped_process_blocks_no_caller_and_is_replaced() {
     let hsm = fixture.provisioned();
     let stopped = wait(hsm.status()).process.unwrap();
     fixture.signal(&hsm, Signal::STOP);
-    let (signing, importing) = (hsm.sign_identity(b"vote".to_vec()), hsm.replicate_kek(KekId([1; 16]), vec![1]));
+    let signing = hsm.sign_identity(b"vote".to_vec());
+    let importing = hsm.replicate_kek(KekId([1; 16]), vec![1]);
     assert_eq!(wait(signing), Err(HsmError::Deadline { operation: "signing", started: true }));
     let late = wait(importing).err();
     assert_eq!(late, Some(HsmError::Deadline { operation: "taking a KEK over", started: true }));

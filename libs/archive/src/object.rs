@@ -31,7 +31,8 @@ impl ObjectKey {
             stored.extend_from_slice(&nonce);
             let start = stored.len();
             stored.extend_from_slice(frame);
-            let (nonce, aad) = (Nonce::assume_unique_for_key(nonce), Aad::from(number.to_be_bytes()));
+            let nonce = Nonce::assume_unique_for_key(nonce);
+            let aad = Aad::from(number.to_be_bytes());
             let tag = self.0.seal_in_place_separate_tag(nonce, aad, stored.split_at_mut(start).1)?;
             stored.extend_from_slice(tag.as_ref());
         }
@@ -53,7 +54,8 @@ impl ObjectKey {
         let mut plaintext = Vec::with_capacity(stored.len());
         for (number, frame) in (first..).zip(stored.chunks_mut(STORED_FRAME_BYTES)) {
             let (nonce, ciphertext) = frame.split_first_chunk_mut::<NONCE_LEN>()?;
-            let (nonce, aad) = (Nonce::assume_unique_for_key(*nonce), Aad::from(number.to_be_bytes()));
+            let nonce = Nonce::assume_unique_for_key(*nonce);
+            let aad = Aad::from(number.to_be_bytes());
             plaintext.extend_from_slice(self.0.open_in_place(nonce, aad, ciphertext).ok()?);
         }
         Some(plaintext)

@@ -91,7 +91,8 @@ impl Record {
         let (leaf_hash, rest) = record.split_first_chunk()?;
         let (part, rest) = rest.split_first_chunk()?;
         let (start, end) = rest.split_first_chunk()?;
-        let (start, end) = (u32::from_be_bytes(*start) as usize, u32::from_be_bytes(end.try_into().ok()?) as usize);
+        let start = u32::from_be_bytes(*start) as usize;
+        let end = u32::from_be_bytes(end.try_into().ok()?) as usize;
         let record = Self { leaf_hash: Digest(*leaf_hash), part: *part, bytes: start..end };
         (start <= end && end <= PART_MAX_BYTES).then_some(record)
     }
@@ -149,7 +150,9 @@ struct SealMessage {
 impl StoredSeal {
     pub(crate) fn into_bytes(self) -> Vec<u8> {
         let Seal { checkpoint, attachments, written_at } = self.seal;
-        let (before, end, root) = (self.before.to_bytes(), self.id.entries.end, self.id.root.0.to_vec());
+        let before = self.before.to_bytes();
+        let end = self.id.entries.end;
+        let root = self.id.root.0.to_vec();
         SealMessage { before, end, root, checkpoint, written_ms: written_at.0, attachments }.encode_to_vec()
     }
 

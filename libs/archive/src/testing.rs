@@ -47,7 +47,8 @@ impl Log {
 
     /// The checkpoint of the first entries.
     pub fn checkpoint(&self, size: usize) -> String {
-        let (origin, root) = ("tally/test/node/node-1", BASE64_STANDARD.encode(self.root(0..size).0));
+        let origin = "tally/test/node/node-1";
+        let root = BASE64_STANDARD.encode(self.root(0..size).0);
         format!("{origin}\n{size}\n{root}\n\n— {origin} machine1\n")
     }
 
@@ -75,7 +76,8 @@ impl Log {
 
 /// The plaintexts of a seal and of an index.
 pub fn plaintexts() -> Vec<Vec<u8>> {
-    let (log, mut index) = (Log::new(9), Vec::new());
+    let log = Log::new(9);
+    let mut index = Vec::new();
     let id = SegmentId { entries: 5..9, root: log.root(5..9) };
     Record { leaf_hash: id.root, part: [7; 24], bytes: 10..700 }.append_to(&mut index);
     vec![StoredSeal { id, before: log.frontier(5), seal: log.seal(9) }.into_bytes(), index]
@@ -84,7 +86,8 @@ pub fn plaintexts() -> Vec<Vec<u8>> {
 /// Decodes a plaintext, checks that it can be encoded again, and returns its kind.
 pub fn decode(bytes: &[u8]) -> Option<&'static str> {
     if let Some(stored) = StoredSeal::parse(bytes) {
-        let (id, seal) = (stored.id.clone(), stored.seal.clone());
+        let id = stored.id.clone();
+        let seal = stored.seal.clone();
         assert!(StoredSeal::parse(&stored.into_bytes()).is_some_and(|again| again.id == id && again.seal == seal));
         return Claim::parse(&seal.checkpoint).map(|_| "seal");
     }

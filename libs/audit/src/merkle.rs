@@ -206,7 +206,8 @@ pub fn consistency_ranges(old_size: u64, size: u64) -> Vec<Range<u64>> {
     if old_size == 0 {
         return Vec::new();
     }
-    let (mut tree, mut starts_at_left_edge) = (0..size, true);
+    let mut tree = 0..size;
+    let mut starts_at_left_edge = true;
     let mut proof = Vec::new();
     while old_size < tree.end {
         // The left subtree's size is the largest power of two below the length.
@@ -248,7 +249,8 @@ pub fn verify_inclusion(
     if index >= size {
         return Err(BadProof);
     }
-    let (mut index, mut last) = (index, size - 1);
+    let mut index = index;
+    let mut last = size - 1;
     let mut hash = *leaf_hash;
     for sibling in proof {
         if last == 0 {
@@ -286,7 +288,8 @@ pub fn verify_consistency(
         let same = old_size != new_size || old_root == new_root;
         return if old_root_valid && same && proof.is_empty() { Ok(()) } else { Err(BadProof) };
     }
-    let (mut index, mut last) = (old_size - 1, new_size - 1);
+    let mut index = old_size - 1;
+    let mut last = new_size - 1;
     let levels_to_skip = index.trailing_ones();
     index >>= levels_to_skip;
     last >>= levels_to_skip;
@@ -296,7 +299,8 @@ pub fn verify_consistency(
     } else {
         proof.split_first().ok_or(BadProof)?
     };
-    let (mut old, mut new) = (*start, *start);
+    let mut old = *start;
+    let mut new = *start;
     for sibling in rest {
         if last == 0 {
             return Err(BadProof);

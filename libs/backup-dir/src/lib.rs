@@ -135,7 +135,8 @@ impl BackupDir {
     }
 
     fn put_with_mode(&self, file: &str, bytes: &[u8], mode: u32) -> Result<(), BackupDirError> {
-        let (path, partial) = (self.dir.join(file), self.dir.join(format!(".{file}.partial")));
+        let path = self.dir.join(file);
+        let partial = self.dir.join(format!(".{file}.partial"));
         // Remove any partial file left by a crash. If the removal fails, the creation below fails too.
         let _ = std::fs::remove_file(&partial);
         create(&partial, bytes, mode).map_err(io_error("write", &path))?;
@@ -150,7 +151,8 @@ impl BackupDir {
     /// # Errors
     /// [`BackupDirError::Io`].
     pub fn discard(&self, file: &str) -> Result<(), BackupDirError> {
-        let (path, hidden_name) = (self.dir.join(file), format!(".{file}.partial"));
+        let path = self.dir.join(file);
+        let hidden_name = format!(".{file}.partial");
         match std::fs::rename(&path, self.dir.join(&hidden_name)) {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(io_error("destroy", &path)(error)),
             _ => self.destroy_or_unlink(&hidden_name),

@@ -69,7 +69,8 @@ impl Backup {
         }
         let mut file_key = Zeroizing::new([0; 32]);
         rng.fill_bytes(&mut *file_key);
-        let (recovery_key, data) = (key.id(), Vec::new());
+        let recovery_key = key.id();
+        let data = Vec::new();
         let backup =
             Self { label, created_at, recovery_key, fields, wrapped, file_key: key.encrypt(&*file_key)?, data };
         let header = backup.header();
@@ -154,9 +155,10 @@ impl Backup {
             version: lines.parse_next("version")?,
             id: lines.parse_next_with("id", digest)?,
         };
-        let (created_at, recovery_key) =
-            (UnixMillis(lines.parse_next("made-ms")?), lines.parse_next_with("recovery-key", digest)?);
-        let (mut fields, mut wrapped) = (BTreeMap::new(), Vec::new());
+        let created_at = UnixMillis(lines.parse_next("made-ms")?);
+        let recovery_key = lines.parse_next_with("recovery-key", digest)?;
+        let mut fields = BTreeMap::new();
+        let mut wrapped = Vec::new();
         while let Some((name, value)) =
             lines.0.next_if(|(name, value)| name.starts_with(FIELD_PREFIX) && is_valid_field(name, value))
         {
@@ -167,7 +169,8 @@ impl Backup {
         while lines.0.peek().is_some_and(|(name, _)| *name == "wrapped") {
             wrapped.push(lines.parse_next_with("wrapped", base64)?);
         }
-        let (file_key, data) = (lines.parse_next_with("file-key", base64)?, lines.parse_next_with("data", base64)?);
+        let file_key = lines.parse_next_with("file-key", base64)?;
+        let data = lines.parse_next_with("data", base64)?;
         let backup = Self { label, created_at, recovery_key, fields, wrapped, file_key, data };
         let is_intact = lines.parse_next_with("checksum", digest)? == Digest::of(backup.body().as_bytes())
             && lines.0.next().is_none();

@@ -83,7 +83,8 @@ impl Machine {
 
     /// The label of its manifest, which each new one replaces.
     pub fn manifest_label(&self) -> Label {
-        let (cluster, node) = (self.cluster.clone(), self.node.clone());
+        let cluster = self.cluster.clone();
+        let node = self.node.clone();
         Label { kind: BackupKind::Manifest, cluster, name: node.to_string(), node, version: 1, id: self.id }
     }
 

@@ -88,7 +88,8 @@ impl RecoveryKey {
     /// # Errors
     /// [`RecoveryError::RecoveryShareOfOtherKey`], `RecoveryShareForged`, `DuplicateRecoveryShare`, `NotSplit`.
     pub fn check_recovery_share(&self, share: &RecoveryShare, earlier: &[RecoveryShare]) -> Result<(), RecoveryError> {
-        let (locked_key, number) = (self.locked_key.as_ref().ok_or(RecoveryError::NotSplit)?, share.number);
+        let locked_key = self.locked_key.as_ref().ok_or(RecoveryError::NotSplit)?;
+        let number = share.number;
         if !share.belongs_to(self.id()) {
             Err(RecoveryError::RecoveryShareOfOtherKey {
                 number,

@@ -27,7 +27,8 @@ const SWEEPS: [(&str, u32, usize); 6] = [
 ];
 
 fn psbt(wallet: &Wallet, name: &str, coins: u32, payees: usize) -> Vec<u8> {
-    let (version, lock_time) = (transaction::Version::TWO, absolute::LockTime::ZERO);
+    let version = transaction::Version::TWO;
+    let lock_time = absolute::LockTime::ZERO;
     let coin = |index: u32| {
         let key =
             PublicKey::from_slice(&wallet.key_at(&DerivationPath::new(vec![0, index]).unwrap()).unwrap()).unwrap();
@@ -59,7 +60,8 @@ fn sweeps(criterion: &mut Criterion) {
     let public_key = hex::decode("0279be667ef9dcbbac55a06295ce870b07029bfcdb2dce28d959f2815b16f81798").unwrap();
     for (name, coins, payees) in SWEEPS {
         let scheme = if name == "p2tr" { Scheme::Taproot } else { Scheme::EcdsaSecp256k1 };
-        let (chain_code, account) = (Some(Digest([1; 32])), DerivationPath::default());
+        let chain_code = Some(Digest([1; 32]));
+        let account = DerivationPath::default();
         let wallet = Wallet { scheme, public_key: public_key.clone(), chain_code, account };
         sweep(criterion, &format!("{name}/{coins}"), &wallet, &psbt(&wallet, name, coins, payees));
     }

@@ -77,7 +77,8 @@ fn not_json(text: &str, error: &serde_json::Error) -> NotJson {
 /// Rewrites the numbers that `serde_json` would round. One that a double represents exactly becomes a string, and any
 /// other becomes a `$bigint` object.
 fn with_exact_numbers(text: &str, skip_depth: usize) -> Cow<'_, str> {
-    let (mut out, mut copied) = (String::new(), 0);
+    let mut out = String::new();
+    let mut copied = 0;
     for number in numbers(text).filter(|number| number.depth > skip_depth && is_rounded(number.text)) {
         out.push_str(text.get(copied..number.offset).unwrap_or_default());
         if is_exact(number.text) {
@@ -104,7 +105,9 @@ pub(crate) fn number_texts(text: &str) -> impl Iterator<Item = &str> {
 }
 
 fn numbers(text: &str) -> impl Iterator<Item = NumberLiteral<'_>> {
-    let (mut depth, mut offset, bytes) = (0_usize, 0, text.as_bytes());
+    let mut depth = 0_usize;
+    let mut offset = 0;
+    let bytes = text.as_bytes();
     std::iter::from_fn(move || {
         while let Some(byte) = bytes.get(offset) {
             let from = offset;

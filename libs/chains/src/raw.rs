@@ -22,7 +22,8 @@ pub(crate) fn decode_list(
     if edition < Edition::Two {
         return Err(ChainError::ListNeedsEdition);
     }
-    let (mut facts, mut jobs) = (Vec::new(), Vec::new());
+    let mut facts = Vec::new();
+    let mut jobs = Vec::new();
     for (raw, number) in RawDigest::decode_list(content).map_err(ChainError::RawList)?.into_iter().zip(1..) {
         let digest_bytes = raw.to_bytes();
         let to_sign = to_sign(&digest_bytes).map_err(|why| ChainError::Entry { number, why: Box::new(why) })?;

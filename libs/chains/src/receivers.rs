@@ -44,7 +44,8 @@ impl Decoded {
             let is_from_sender = movement.from.is_empty() || sender.as_ref() == Some(&movement.from);
             let to = receivers.get_key_value(&movement.to);
             paid.extend(to.map(|(address, _)| address));
-            let (from, to) = (is_from_sender.then(|| wallet.account.clone()), to.map(|(_, path)| (*path).clone()));
+            let from = is_from_sender.then(|| wallet.account.clone());
+            let to = to.map(|(_, path)| (*path).clone());
             movement.paths = Paths { from, to };
         }
         match receivers.iter().find(|(address, _)| !paid.contains(address)) {

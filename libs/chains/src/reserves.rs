@@ -142,7 +142,8 @@ impl Challenge {
 
     /// The statement for an address: an EIP-712 document on an EVM chain, and otherwise a string.
     pub fn message(&self, address: &str) -> Value {
-        let (challenge, block) = (&self.text, self.block().unwrap_or_default());
+        let challenge = &self.text;
+        let block = self.block().unwrap_or_default();
         let Chain::Evm(chain_id) = self.chain else {
             // The challenge comes last, so that it cannot imitate another field.
             return format!(
@@ -198,7 +199,8 @@ impl Challenge {
         let content = self.content(address);
         let is_valid = match (self.format(address)?, self.chain) {
             (Format::Eip712, _) => {
-                let (digest, (v, signature)) = (self.digest(address)?, signature.split_last()?);
+                let digest = self.digest(address)?;
+                let (v, signature) = signature.split_last()?;
                 let key = bip137::recover(&digest, signature, v.checked_sub(27).filter(|id| *id < 2)?)?;
                 // This refuses a high s, as Ethereum's libraries do.
                 PublicKey::from_threshold(&key).ok()?.verify(&digest.0, signature).ok()?;
@@ -258,7 +260,8 @@ pub(crate) fn recognise_text(
     address: &str,
     content: &[u8],
 ) -> Option<ReservesFacts> {
-    let (chain, text) = (Chain::Wallet(network), std::str::from_utf8(content).ok()?);
+    let chain = Chain::Wallet(network);
+    let text = std::str::from_utf8(content).ok()?;
     let (block, text) = text.strip_prefix(&prefix(chain, address))?.split_once(". Challenge: ")?;
     let challenge = Challenge::new(chain, text, Some(block).filter(|block| *block != NO_BLOCK)).ok()?;
     (edition >= Edition::Three && challenge.content(address) == content).then(|| challenge.into_facts(address.into()))
@@ -273,6 +276,7 @@ pub(crate) fn recognise_typed_data(edition: Edition, decoded: &Decoded) -> Optio
         return None;
     }
     let block = Some(block.as_str()).filter(|block| !block.is_empty());
-    let (challenge, address) = (Challenge::new(Chain::parse(&typed.chain)?, text, block).ok()?, checksummed(account)?);
+    let challenge = Challenge::new(Chain::parse(&typed.chain)?, text, block).ok()?;
+    let address = checksummed(account)?;
     (challenge.digest(&address)? == decoded.jobs.digest()).then(|| challenge.into_facts(address))
 }

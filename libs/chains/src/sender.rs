@@ -91,6 +91,7 @@ fn named_signer(typed: &TypedDataFacts) -> Option<&str> {
 
 /// Returns the account that the content names and the key's own address, if they differ.
 fn on_behalf(account: &str, signer: impl FnOnce() -> Option<String>) -> Option<Box<OnBehalf>> {
-    let (account, signer) = (lower_hex(parse_evm_address(account).ok()?.into()), signer()?);
+    let account = lower_hex(parse_evm_address(account).ok()?.into());
+    let signer = signer()?;
     (account != signer).then(|| Box::new(OnBehalf { account, signer }))
 }

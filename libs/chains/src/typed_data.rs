@@ -60,7 +60,8 @@ fn read(edition: Edition, chain: &str, content: &[u8]) -> Result<Decoded, ChainE
     }
     let data = TypedData::parse(edition, content)?;
     let caip2 = |id: Option<U256>| id.map_or_else(String::new, |id| format!("eip155:{id}"));
-    let (by_id, by_salt) = (caip2(data.domain.chain_id), caip2(data.domain.chain_in_salt()));
+    let by_id = caip2(data.domain.chain_id);
+    let by_salt = caip2(data.domain.chain_in_salt());
     // If the chain id is in the domain's salt, the intent may name that chain or none. Clients of version 0.1
     // name none.
     let chain_matches = by_id == chain || (!by_salt.is_empty() && by_salt == chain);
@@ -123,7 +124,10 @@ impl TypedData {
         if content.is_empty() {
             return Err(ChainError::Empty);
         }
-        let (mut types, mut primary_type, mut domain, mut message) = (None, None, None, None);
+        let mut types = None;
+        let mut primary_type = None;
+        let mut domain = None;
+        let mut message = None;
         let content = text::strip_bom(content);
         if content.starts_with(X402_HEADER) {
             return Err(BadTypedData::Other(OtherDocument::X402).into());

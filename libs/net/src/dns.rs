@@ -58,7 +58,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_resolver_that_hangs_gets_one_lookup_and_the_previous_address_is_used() {
-        let (host, address) = (Arc::<Host>::default(), SocketAddr::from(([127, 0, 0, 1], 1)));
+        let host = Arc::<Host>::default();
+        let address = SocketAddr::from(([127, 0, 0, 1], 1));
         host.clone().resolve(|| Err(Error::other("unknown"))).await.unwrap_err();
         assert_eq!(host.clone().resolve(move || Ok(vec![address])).await.unwrap(), [address]);
         let (_release, hang) = std::sync::mpsc::sync_channel(0);

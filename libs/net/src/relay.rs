@@ -22,7 +22,8 @@ pub async fn relay<T: Send + Sync + 'static>(
     owner: watch::Receiver<T>,
     target: fn(&T) -> Option<String>,
 ) {
-    let (permits, mut relays) = (Arc::new(Semaphore::new(CONNECTIONS_MAX)), JoinSet::new());
+    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let mut relays = JoinSet::new();
     loop {
         let Ok((caller, _)) = listener.accept().await else {
             // Out of descriptors, most likely.
@@ -49,7 +50,8 @@ async fn relay_connection(mut caller: TcpStream, address: &str) -> std::io::Resu
     let connect = async { TcpStream::connect(crate::dns::resolve(address).await?.as_slice()).await };
     let mut owner = tokio::time::timeout(CONNECT_TIMEOUT, connect).await??;
     caller.set_nodelay(true).and(owner.set_nodelay(true))?;
-    let ((mut from_caller, mut to_caller), (mut from_owner, mut to_owner)) = (caller.split(), owner.split());
+    let (mut from_caller, mut to_caller) = caller.split();
+    let (mut from_owner, mut to_owner) = owner.split();
     let upstream = async {
         copy(&mut from_caller, &mut to_owner).await?;
         to_owner.shutdown().await?;

@@ -88,7 +88,8 @@ impl fmt::Display for Url {
 pub(crate) fn read_headers(table: &BTreeMap<Spanned<String>, String>) -> Result<BTreeMap<String, String>, BadRoute> {
     let mut headers = BTreeMap::new();
     for (given, value) in table {
-        let (name, value) = (given.get_ref().to_ascii_lowercase(), value.trim_matches(' '));
+        let name = given.get_ref().to_ascii_lowercase();
+        let value = value.trim_matches(' ');
         let is_name = !name.is_empty() && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b));
         let is_value = !value.is_empty() && value.bytes().all(|byte| (b' '..=b'~').contains(&byte));
         let is_credential = CREDENTIAL_WORDS.iter().any(|word| name.replace(['-', '_'], "").contains(word));

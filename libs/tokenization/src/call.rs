@@ -167,7 +167,8 @@ impl TokenCall {
             Call::TokenizeMany { rows_max, import } => {
                 body.rows_max = *rows_max;
                 if let Some(Import { id, source }) = import {
-                    (body.import, body.source) = (id.0.to_vec(), source.0.to_vec());
+                    body.import = id.0.to_vec();
+                    body.source = source.0.to_vec();
                 }
             }
             Call::RevealMany { rows_max, form } => (body.rows_max, body.form) = (*rows_max, form.number()),

@@ -107,7 +107,8 @@ impl EnumerationGuard {
         pan: &Pan,
         now: UnixMillis,
     ) -> Result<(), TooManyQueries> {
-        let (tag, subject) = (self.tag(pan.expose()), subject.map(|subject| self.tag(subject.as_str().as_bytes())));
+        let tag = self.tag(pan.expose());
+        let subject = subject.map(|subject| self.tag(subject.as_str().as_bytes()));
         // Receipts of other companies show six digits at most; this product shows up to eight.
         let visible = pan.visible_prefix_len();
         let known = BTreeSet::from([visible.min(PUBLIC_PREFIX_DIGITS), visible]);

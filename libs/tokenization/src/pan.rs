@@ -209,7 +209,9 @@ impl Pan {
 /// issues the full number.
 fn has_trailing_data(text: &str) -> bool {
     let mut card = Zeroizing::new(Vec::with_capacity(usize::from(DIGITS_MAX)));
-    let (mut groups, mut in_fours, mut group_start) = (0, true, 0);
+    let mut groups = 0;
+    let mut in_fours = true;
+    let mut group_start = 0;
     for (offset, character) in text.char_indices() {
         if let Some(digit) = character.to_digit(10).and_then(|digit| u8::try_from(digit).ok()) {
             if card.len() == usize::from(DIGITS_MAX) {

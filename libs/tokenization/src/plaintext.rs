@@ -96,7 +96,9 @@ fn scan_raw_content(content: &[u8]) -> Option<&'static str> {
 /// Removes everything that may be a card number, even a mistyped one, so that the text can be shown to the user
 /// who typed it.
 pub fn redact_possible_pans(text: &str) -> String {
-    let (mut out, mut copied_up_to, mut run) = (String::with_capacity(text.len()), 0, DigitRun::default());
+    let mut out = String::with_capacity(text.len());
+    let mut copied_up_to = 0;
+    let mut run = DigitRun::default();
     for (offset, c) in text.char_indices().chain([(text.len(), '\n')]) {
         match classify(c) {
             CharClass::Digit(digit) => run.add(digit, offset, offset + c.len_utf8()),

@@ -29,7 +29,8 @@ const ZEROS: [char; 7] = ['0', '\u{660}', '\u{6f0}', '\u{966}', '\u{9e6}', '\u{e
 
 /// Removes card numbers from a text; also returns how many there were.
 pub fn scrub(text: &[u8]) -> (Vec<u8>, u64) {
-    let (mut search, mut position) = (PanScanner::new(text), 0);
+    let mut search = PanScanner::new(text);
+    let mut position = 0;
     for chunk in text.utf8_chunks() {
         for c in chunk.valid().chars() {
             search.read(c, position);

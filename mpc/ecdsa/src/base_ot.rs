@@ -57,7 +57,8 @@ impl PeerPoints {
     pub(crate) fn read(reader: &mut Reader<'_>, peer: PartyIndex, directions: &Directions) -> Result<Self, Abort> {
         let big_a = reader.point()?;
         let pair = |index| {
-            let (first, second) = (reader.with_bytes(Reader::point)?, reader.with_bytes(Reader::point)?);
+            let first = reader.with_bytes(Reader::point)?;
+            let second = reader.with_bytes(Reader::point)?;
             let pair = [
                 first.0 + hash_to_curve(&directions.as_bob, index, 0, second.1)?,
                 second.0 + hash_to_curve(&directions.as_bob, index, 1, first.1)?,
@@ -74,7 +75,8 @@ impl Pending {
         directions: &Directions,
         rng: &mut R,
     ) -> Result<(Box<Self>, Vec<u8>), Abort> {
-        let (a, delta) = (random_scalar(rng), Block::from_le_bytes(random_bytes(rng)));
+        let a = random_scalar(rng);
+        let delta = Block::from_le_bytes(random_bytes(rng));
         let mut this = Box::new(Self { a, delta, y: Vec::with_capacity(BASE_OTS) });
         let mut points = Vec::with_capacity(POINTS_BYTES);
         points.extend(encode_point(&times_generator(&a)));

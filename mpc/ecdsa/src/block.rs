@@ -56,7 +56,8 @@ impl Checksum {
         let sum_of =
             |set: usize| blocks.iter().enumerate().filter(|(n, _)| set >> n & 1 == 1).fold(0, |s, (_, v)| s ^ v);
         let sums: [Block; 1 << OT_BLOCKS] = std::array::from_fn(sum_of);
-        let (mut high, mut low): (Block, Block) = (0, 0);
+        let mut high: Block = 0;
+        let mut low: Block = 0;
         for set in self.factors_with_bit {
             high = high << 1 ^ low >> 127;
             low = low << 1 ^ sums.get(usize::from(set)).copied().unwrap_or_default();

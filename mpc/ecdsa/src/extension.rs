@@ -134,7 +134,8 @@ pub(crate) fn extend(id: &ExtensionId, seeds: &BobSeeds, x: Column) -> (Box<BobO
     let mut t = Zeroizing::new(Vec::with_capacity(BASE_OTS));
     let mut message = Vec::with_capacity(COLUMNS_BYTES + CHECKSUMS_BYTES);
     for (index, [first, second]) in (0..=u16::MAX).zip(&seeds.0) {
-        let (kept, other) = (expand(index, *first), expand(index, *second));
+        let kept = expand(index, *first);
+        let other = expand(index, *second);
         message.extend(kept.iter().zip(other).zip(x).flat_map(|((kept, other), x)| (kept ^ other ^ x).to_le_bytes()));
         t.push(kept);
     }
@@ -155,12 +156,14 @@ pub(crate) fn receive(
     bob: PartyIndex,
     message: &Message<'_>,
 ) -> Result<AliceOts, Abort> {
-    let (expand, (columns_hash, checksum)) = (id.generator(), id.challenge(message.columns));
+    let expand = id.generator();
+    let (columns_hash, checksum) = id.challenge(message.columns);
     let mut checksums = message.checksums.as_chunks().0.iter().map(|bytes| Block::from_le_bytes(*bytes));
     let checksum_of_x = checksums.next().ok_or(Abort::Misuse)?;
     let received = message.columns.as_chunks().0.iter().map(column).zip(checksums);
     let own = (0..=u16::MAX).zip(&seeds.seeds).zip(bits(seeds.delta));
-    let (mut q, mut differences) = (Zeroizing::new(Vec::with_capacity(BASE_OTS)), 0);
+    let mut q = Zeroizing::new(Vec::with_capacity(BASE_OTS));
+    let mut differences = 0;
     for (((index, seed), bit), (u, checksum_of_t)) in own.zip(received) {
         let if_set = |block: Block| Block::conditional_select(&0, &block, bit);
         let mut column = expand(index, *seed);

@@ -80,7 +80,8 @@ pub fn start<R: CryptoRng + ?Sized>(
     on_wiped_stack(|| {
         let coefficients = Zeroizing::new(Vec::from_iter((0..threshold.t()).map(|_| random_scalar(rng))));
         let points = coefficients.iter().map(times_generator).collect();
-        let (chain_part, salt) = (random_bytes(rng), random_bytes(rng));
+        let chain_part = random_bytes(rng);
+        let salt = random_bytes(rng);
         let peers = threshold.parties().filter(|party| *party != me);
         let share_salts = peers.map(|party| (party, Box::new(Zeroizing::new(random_bytes(rng))))).collect();
         let dealer = Dealer { session, threshold, me, coefficients, points, chain_part, salt, share_salts };
@@ -104,7 +105,8 @@ impl AwaitingCommitments {
             let polynomial = |party| commitments.get(&party).map_or_else(|| dealer.commitment(), |[first, _]| *first);
             let echo = TaggedHash::new("tally/v1/ecdsa/keygen/echo").field(&dealer.session.0);
             let echo = dealer.threshold.parties().fold(echo, |hash, party| hash.field(&polynomial(party).0)).finish();
-            let (echo, points) = (Digest(echo.0.map(declassify)), dealer.points_bytes());
+            let echo = Digest(echo.0.map(declassify));
+            let points = dealer.points_bytes();
             let dealing = |(party, share_salt): (&PartyIndex, &[u8; 32])| {
                 let share = encode_scalar(&dealer.share_for(*party));
                 (*party, body(&[&echo.0, &points, &dealer.chain_part, &dealer.salt, &share, share_salt]))
@@ -128,7 +130,8 @@ impl AwaitingOpenings {
             let dealings: BTreeMap<_, _> = self.commitments.keys().map(read).collect::<Result<_, _>>()?;
             // If the echoes differ, some party has sent two commitments, and it need not be the sender of the echo.
             dealings.values().try_for_each(|dealing| Check::Echo.require_public(None, *dealing.echo == self.echo.0))?;
-            let (mut joint, mut share) = (self.dealer.points.clone(), self.dealer.share_for(me));
+            let mut joint = self.dealer.points.clone();
+            let mut share = self.dealer.share_for(me);
             for ((party, dealing), commitments) in dealings.iter().zip(self.commitments.values()) {
                 dealing.check(&session, (*party, me), commitments)?;
                 joint.iter_mut().zip(&dealing.points).for_each(|(sum, point)| *sum += point);
@@ -188,7 +191,9 @@ impl<'a> Dealing<'a> {
             // Exactly t points: a longer polynomial would raise the threshold of everyone's key.
             let (points, points_bytes) =
                 reader.with_bytes(|reader| (0..threshold.t()).map(|_| reader.point()).collect())?;
-            let (chain_part, salt, share) = (reader.bytes()?, reader.bytes()?, Share::new(reader.scalar()?));
+            let chain_part = reader.bytes()?;
+            let salt = reader.bytes()?;
+            let share = Share::new(reader.scalar()?);
             Ok(Self { echo, points, points_bytes, chain_part, salt, share, share_salt: reader.bytes()? })
         })
     }

@@ -114,8 +114,8 @@ impl Pairing {
                 })?;
                 let own_zero = setup.last_chunk::<32>().ok_or(Abort::Misuse)?;
                 let zero = self.hash_both(TaggedHash::new("tally/v1/ecdsa/pairing/zero"), own_zero, peer_zero);
-                let (alice, bob) =
-                    (pending.alice_seeds(&self.directions, &points), pending.bob_seeds(&self.directions, &points));
+                let alice = pending.alice_seeds(&self.directions, &points);
+                let bob = pending.bob_seeds(&self.directions, &points);
                 let id = id(setup);
                 let secrets = Box::new(Secrets { id, alice, bob, zero: Zeroizing::new(zero.0) });
                 *state = State::Ready { setup: std::mem::take(setup), secrets };

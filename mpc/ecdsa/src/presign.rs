@@ -117,11 +117,14 @@ pub fn start<R: CryptoRng + ?Sized>(signer: &Signer<'_>, rng: &mut R) -> Result<
     on_wiped_stack(|| {
         let Signer { session, me, share, public_key, paired, request } = *signer;
         let public_key = public_key.try_into().ok().and_then(decode_point).ok_or(Abort::Misuse)?;
-        let (k, phi, salt) = (signer.nonce(0, rng), signer.nonce(1, rng), random_bytes(rng));
+        let k = signer.nonce(0, rng);
+        let phi = signer.nonce(1, rng);
+        let salt = random_bytes(rng);
         let big_r = times_generator(&k);
         let commitment = opening::commitment(&session, me, &encode_point(&big_r), &salt);
         let mut sk = lagrange(me, paired.peers()).ok_or(Abort::Misuse)? * **share.0;
-        let (mut peers, mut sent) = (BTreeMap::new(), Sent::new());
+        let mut peers = BTreeMap::new();
+        let mut sent = Sent::new();
         for (party, pairing) in &paired.0 {
             let begun = pairing.begin(&session, me, *party, extension::column(&random_bytes(rng)))?;
             sk += begun.zero_share;
@@ -159,7 +162,8 @@ impl AwaitingExtensions {
         on_wiped_stack(|| {
             let Self(mut state) = self;
             let State { session, me, request, own, peers, .. } = &mut state;
-            let (big_r, pk) = (encode_point(&own.big_r), encode_point(&own.pk));
+            let big_r = encode_point(&own.big_r);
+            let pk = encode_point(&own.pk);
             let mut commitments = BTreeMap::from([(*me, opening::commitment(session, *me, &big_r, &own.salt))]);
             let mut sent = Sent::new();
             for (party, peer) in peers {
@@ -222,7 +226,8 @@ impl AwaitingProducts {
         let mut shares = Shares { big_r: own.big_r, phi: own.phi, u: own.k * big_phi, v: own.sk * big_phi };
         let mut hidden_peers = BTreeMap::new();
         for ((party, peer), message) in peers.iter().zip(messages.values()) {
-            let ([d_0, d_1], [c_0, c_1]) = (vole::receive(&peer.ots, *party, &message.product)?, *peer.c);
+            let [d_0, d_1] = vole::receive(&peer.ots, *party, &message.product)?;
+            let [c_0, c_1] = *peer.c;
             let is_consistent = (message.pk * *peer.chi).ct_eq(&(times_generator(&d_1) + message.gamma_v));
             Check::KeyInput.require(*party, is_consistent)?;
             shares.u += c_0 + d_0;

@@ -71,7 +71,8 @@ fn step<T>(work: impl FnOnce() -> T) -> T {
     fn paint() -> usize {
         black_box(&[black_box(PAINT); PAINTED_BYTES]).as_ptr().addr()
     }
-    let (mut stack, bottom) = (Zeroizing::new(vec![0; PAINTED_BYTES]), paint());
+    let mut stack = Zeroizing::new(vec![0; PAINTED_BYTES]);
+    let bottom = paint();
     let result = work();
     read_memory(bottom, &mut stack);
     let deepest = stack.as_chunks().0.iter().position(|chunk| *chunk != [PAINT; 64]).unwrap() * 64;
@@ -94,7 +95,8 @@ fn search(derived: &[u128]) -> Vec<usize> {
     on_wiped_stack(|| {
         for line in maps.lines().filter(|line| line.contains(" rw")) {
             let mut range = line.split(['-', ' ']).map(|address| usize::from_str_radix(address, 16).unwrap());
-            let (start, end) = (range.next().unwrap(), range.next().unwrap());
+            let start = range.next().unwrap();
+            let end = range.next().unwrap();
             for page in (start..end).step_by(4096) {
                 let mut buffer = [0; 4096 + 8];
                 let buffer = &mut buffer[..(end - page).min(4096 + 8)];
@@ -144,7 +146,8 @@ fn generate() -> [keygen::NewKey; 2] {
 }
 
 fn pair() -> [Paired; 2] {
-    let (key, names) = (KeyName::parse("key").unwrap(), ["a", "b"].map(|name| NodeName::parse(name).unwrap()));
+    let key = KeyName::parse("key").unwrap();
+    let names = ["a", "b"].map(|name| NodeName::parse(name).unwrap());
     let mut handshakes = [0, 1].map(|me| {
         let peers = [(party(1 - me), &names[1 - me])];
         Pairings::default().handshake(&key, &names[me], peers, UnixMillis(0), &mut *marking(me, &[0]))
@@ -162,7 +165,9 @@ fn pair() -> [Paired; 2] {
 
 fn presign(keys: &[keygen::NewKey; 2], paired: &[Paired; 2]) -> [Box<Opened>; 2] {
     let (states, sent) = split([0, 1].map(|me| {
-        let (share, public_key, request) = (&keys[me].share, &keys[me].public_key, Request::Later);
+        let share = &keys[me].share;
+        let public_key = &keys[me].public_key;
+        let request = Request::Later;
         let signer =
             Signer { session: Digest([2; 32]), me: party(me), share, public_key, paired: &paired[me], request };
         step(|| presign::start(&signer, &mut *marking(4 + me, &[2])).unwrap())

@@ -58,7 +58,8 @@ impl BatchOffline {
         }
         let (machines, completed, early_messages) = Default::default();
         let setups = handshake.as_ref().map(|handshake| pairing::setups(handshake, session, share.party(), rng));
-        let (mut outgoing, signers) = (setups.transpose()?.unwrap_or_default(), signers.clone());
+        let mut outgoing = setups.transpose()?.unwrap_or_default();
+        let signers = signers.clone();
         let mut this =
             Self { session, signers, count, group: 0, handshake, paired: None, machines, completed, early_messages };
         outgoing.extend(this.start_if_paired(share, rng)?);
@@ -112,7 +113,8 @@ impl BatchOffline {
     ) -> Result<Vec<Outgoing>, Fault> {
         if let Some(handshake) = &self.handshake {
             let Some(paired) = handshake.paired() else { return Ok(Vec::new()) };
-            (self.handshake, self.paired) = (None, Some(paired));
+            self.handshake = None;
+            self.paired = Some(paired);
         }
         self.start_group(share, rng)
     }

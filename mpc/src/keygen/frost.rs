@@ -53,7 +53,8 @@ pub(super) fn start<C: Suite, R: CryptoRng + ?Sized>(
     threshold: Threshold,
     rng: &mut R,
 ) -> Result<(Commitments<C>, Messages), Fault> {
-    let (t, n) = (u16::from(threshold.t()), u16::from(threshold.n()));
+    let t = u16::from(threshold.t());
+    let n = u16::from(threshold.n());
     let mut entropy = [0; 32];
     rng.fill_bytes(&mut entropy);
     let (secret, package) = dkg::part1(frost::identifier(ctx.me)?, n, t, RngCompat(rng))

@@ -211,13 +211,15 @@ impl Reveals {
         }
         chain_code_openings.insert(legacy::library_index(ctx.me)?, self.own_chain_code);
         let mut proofs = vec![self.proof];
-        let (mut zero, mut mul) = (Vec::new(), Vec::new());
+        let mut zero = Vec::new();
+        let mut mul = Vec::new();
         for (from, reveal) in received {
             let index = legacy::library_index(from)?;
             let commitment =
                 self.commitments_by_party.get(&from).ok_or(Fault::Bug { what: "no commitment of a peer" })?.proof;
             proofs.push(ProofCommitment { index, proof: reveal.proof, commitment });
-            let (aux_chain_code, cc_salt) = (reveal.chain_code, reveal.chain_code_salt);
+            let aux_chain_code = reveal.chain_code;
+            let cc_salt = reveal.chain_code_salt;
             chain_code_openings
                 .insert(index, BroadcastDerivationPhase3to4 { sender_index: index, aux_chain_code, cc_salt });
             zero.push(reveal.zero);
@@ -257,7 +259,8 @@ impl Reveals {
 
     /// Hashes the values that each party revealed to all others.
     fn hash_reveals(&self, ctx: &PartyContext, received: &BTreeMap<PartyIndex, Reveal>) -> Result<Digest, Fault> {
-        let (chain_code, salt) = (&self.own_chain_code.aux_chain_code, &self.own_chain_code.cc_salt);
+        let chain_code = &self.own_chain_code.aux_chain_code;
+        let salt = &self.own_chain_code.cc_salt;
         let own_broadcast = (&self.proof.proof, chain_code, salt);
         let others = received.iter().map(|(p, r)| (*p, (&r.proof, &r.chain_code, &r.chain_code_salt)));
         echo_hash(ctx, 3, &others.chain([(ctx.me, own_broadcast)]).collect())

@@ -40,7 +40,8 @@ pub(super) struct Partial {
 }
 
 pub(super) fn partial(material: &Material, task: &SignTask, binding: &Digest) -> Result<Vec<u8>, Fault> {
-    let (shares, delta) = (&material.shares, delta(material, task, binding));
+    let shares = &material.shares;
+    let delta = delta(material, task, binding);
     let big_r = (shares.big_r + ProjectivePoint::mul_by_generator(&delta)).to_affine();
     let r = Scalar::reduce(&big_r.x());
     // A zero shift, a zero r or an R at infinity would make the signature unsafe or invalid. Each has probability
@@ -51,7 +52,8 @@ pub(super) fn partial(material: &Material, task: &SignTask, binding: &Digest) ->
     let tweak = Option::<Scalar>::from(Scalar::from_repr(FieldBytes::from(task.derived.tweak)))
         .ok_or(Fault::Bug { what: "tweak not below the order" })?;
     let digest = digest_scalar(task)?;
-    let (w, u) = (digest * shares.phi + r * (shares.v + tweak * shares.phi), shares.u + delta * shares.phi);
+    let w = digest * shares.phi + r * (shares.v + tweak * shares.phi);
+    let u = shares.u + delta * shares.phi;
     task.add_header(&crate::wire::encode(&Partial { context: task.context.0, big_r, w, u })?)
 }
 
@@ -134,8 +136,10 @@ mod tests {
             engine: EcdsaEngine::Native,
             seeds: None,
         };
-        let (one, two) = (material(ProjectivePoint::GENERATOR), material(ProjectivePoint::GENERATOR.double()));
-        let (bound, other) = (Digest([1; 32]), Digest([2; 32]));
+        let one = material(ProjectivePoint::GENERATOR);
+        let two = material(ProjectivePoint::GENERATOR.double());
+        let bound = Digest([1; 32]);
+        let other = Digest([2; 32]);
         let base = || task([1, 2], 1, "m", 1);
         let opened = |byte: u8| {
             let mut material = material(ProjectivePoint::GENERATOR);

@@ -64,7 +64,8 @@ pub(super) fn receive<C: Suite>(
     })?;
     received.insert(ctx.me, own_dealing);
     let mut joint_commitment = vec![C::Group::identity(); usize::from(plan.to.t())];
-    let (mut terms, mut broadcasts) = (Vec::with_capacity(plan.dealers.len()), Vec::new());
+    let mut terms = Vec::with_capacity(plan.dealers.len());
+    let mut broadcasts = Vec::new();
     for (dealer, old_index) in &plan.dealers {
         let dealing = received.remove(dealer).flatten().ok_or(Fault::Bug { what: "no dealing of a dealer" })?;
         let (commitment, term) = check::<C>(plan, &dealing, (*dealer, *old_index), ctx.me)?;

@@ -10,7 +10,8 @@ use k256::{ProjectivePoint, Secp256k1};
 
 #[test]
 fn nobody_knows_the_discrete_logarithm_of_the_base_ots_point() {
-    let (session, receiver) = ([7_u8; 32], OTReceiver::init());
+    let session = [7_u8; 32];
+    let receiver = OTReceiver::init();
     let (_, proof) = receiver.run_phase1::<Secp256k1>(&session, true);
     let h = ProjectivePoint::from(proof.proof0.base_h);
 

@@ -16,7 +16,8 @@ pub fn inputs(count: usize) -> Vec<SignInput> {
 
 #[test]
 fn each_input_gets_its_own_signature_and_nonce_in_any_delivery_order() {
-    let (ecdsa, ed25519) = (make_key(Scheme::EcdsaSecp256k1, 3, 3, 5), make_key(Scheme::Ed25519, 3, 3, 5));
+    let ecdsa = make_key(Scheme::EcdsaSecp256k1, 3, 3, 5);
+    let ed25519 = make_key(Scheme::Ed25519, 3, 3, 5);
     for (seed, (key, count)) in (0..).zip([(&ecdsa, 2), (&ecdsa, 8), (&ecdsa, 13), (&ed25519, 2 * FROST_GROUP + 1)]) {
         let inputs = inputs(count);
         let presignatures =
@@ -35,7 +36,8 @@ fn each_input_gets_its_own_signature_and_nonce_in_any_delivery_order() {
 
 #[test]
 fn batch_of_one_is_encoded_like_a_single_signature() {
-    let (key, inputs) = (key_2_of_3(Scheme::Ed25519), inputs(1));
+    let key = key_2_of_3(Scheme::Ed25519);
+    let inputs = inputs(1);
     let (machines, queue) = key.start_offline(&[1, 2], 7);
     let all =
         key.presign(Batch::new(&[1, 2], 1, 7), |packet| assert!(queue.iter().any(|same| same.bytes == packet.bytes)));
@@ -81,7 +83,9 @@ fn s_3_15_cheating_in_a_later_group_causes_a_ban_and_yields_no_presignature() {
 
 #[test]
 fn modified_partials_never_combine_into_a_signature() {
-    let (key, inputs, mut rng) = (key_2_of_3(Scheme::Taproot), inputs(3), rng(9));
+    let key = key_2_of_3(Scheme::Taproot);
+    let inputs = inputs(3);
+    let mut rng = rng(9);
     let good = key.partials(key.presign(Batch::new(&[1, 2], 3, 1), |_| {}), &inputs).1;
     let combine = |partials, inputs| batch::combine(&partials, &key.record, &key.signers(&[1, 2]), inputs);
     assert!(combine(good.clone(), &inputs).is_ok());

@@ -107,7 +107,8 @@ fn in_keygen(check: Check, fault: Fault) -> String {
 /// Runs `cheat`, and adds to its verdict what has become of party 2's pairing with party 1.
 fn observe(check: Check, key: &Key, members: &[u8], cheat: impl FnOnce() -> Fault) -> String {
     let nonce = || key.handshake(2, members).offer(party(1))[..32].to_vec();
-    let (other_session, old_nonce) = (key.handshakes(members).remove(&party(2)), nonce());
+    let other_session = key.handshakes(members).remove(&party(2));
+    let old_nonce = nonce();
     let verdict = verdict(check, cheat());
     let other_fault = key.start_signer(Batch::new(members, 1, 99), party(2), other_session).err();
     match (other_fault, nonce() != old_nonce) {
@@ -145,7 +146,9 @@ fn keygen(tamper: impl FnMut(&mut Packet)) -> Fault {
 }
 
 fn keygen_with_a_committed_wrong_share() -> Fault {
-    let (share, salt, session) = ([7; 32], [8; 32], keygen_session(EcdsaEngine::Native, ECDSA, two_of_two(), 1));
+    let share = [7; 32];
+    let salt = [8; 32];
+    let session = keygen_session(EcdsaEngine::Native, ECDSA, two_of_two(), 1);
     let commitment = TaggedHash::new("tally/v1/ecdsa/keygen/share").field(&session.digest().0).field(&[1, 2]);
     let commitment = commitment.field(&share).field(&salt).finish();
     keygen(|packet| {
@@ -158,7 +161,8 @@ fn keygen_with_a_committed_wrong_share() -> Fault {
 
 fn keygen_with_opposite_polynomials() -> Fault {
     let session = keygen_session(EcdsaEngine::Native, ECDSA, two_of_two(), 1);
-    let (mut machines, mut queue) = (ByParty::new(), Vec::new());
+    let mut machines = ByParty::new();
+    let mut queue = Vec::new();
     for (p, coefficient) in [(party(1), -Scalar::ONE), (party(2), Scalar::ONE)] {
         let mut tape = Tape::new(coefficient.to_bytes().into_iter().cycle());
         let (machine, first) = Keygen::start(ECDSA, two_of_two(), p, session, &mut tape).unwrap();

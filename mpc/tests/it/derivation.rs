@@ -56,7 +56,8 @@ fn path(s: &str) -> DerivationPath {
 #[test]
 fn bip32_test_vectors() {
     for (parent, step, child) in BIP32 {
-        let (parent, child): (XPub, XPub) = (parent.parse().unwrap(), child.parse().unwrap());
+        let parent: XPub = parent.parse().unwrap();
+        let child: XPub = child.parse().unwrap();
         let chain_code = Digest(parent.attrs().chain_code);
         let one = path(&format!("m/{step}"));
         let derived = derive(Scheme::EcdsaSecp256k1, &parent.to_bytes(), &chain_code, &one).unwrap();
@@ -64,7 +65,8 @@ fn bip32_test_vectors() {
         assert_eq!(derived.chain_code.0, child.attrs().chain_code);
     }
     // Two steps in one call, and the xpub encoding of a root key.
-    let (from, to): (XPub, XPub) = (BIP32[1].0.parse().unwrap(), BIP32[2].2.parse().unwrap());
+    let from: XPub = BIP32[1].0.parse().unwrap();
+    let to: XPub = BIP32[2].2.parse().unwrap();
     let both = path("m/2/1000000000");
     let derived = derive(Scheme::EcdsaSecp256k1, &from.to_bytes(), &Digest(from.attrs().chain_code), &both).unwrap();
     assert_eq!(derived.public_key, to.to_bytes());
@@ -112,7 +114,8 @@ fn derivation_rejects_invalid_public_keys() {
     let mut identity = [0; 32];
     identity[0] = 1;
     let mut order_two = [0xFF; 32];
-    (order_two[0], order_two[31]) = (0xEC, 0x7F);
+    order_two[0] = 0xEC;
+    order_two[31] = 0x7F;
     for bad in [&identity[..], &order_two, &[0xFF; 32], &[], &good] {
         for at in ["m", "m/0"] {
             let fault = derive(Scheme::Ed25519, bad, &ed.chain_code, &path(at)).err();
@@ -146,7 +149,8 @@ fn every_argument_changes_the_derived_key_and_repeating_a_call_does_not() {
 
 /// Derives an Ed25519 child as documented, with a different curve library from the one that signs.
 fn ed25519_child(root: &[u8], chain_code: [u8; 32], steps: &[u32]) -> ([u8; 32], [u8; 32]) {
-    let (mut key, mut chain) = (CompressedEdwardsY::from_slice(root).unwrap(), chain_code);
+    let mut key = CompressedEdwardsY::from_slice(root).unwrap();
+    let mut chain = chain_code;
     for step in steps {
         let mut mac = Hmac::<Sha512>::new_from_slice(&chain).unwrap();
         mac.update(key.as_bytes());

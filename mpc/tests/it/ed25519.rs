@@ -44,8 +44,10 @@ fn randomness(seed: u64, signer: PartyIndex) -> [u8; 64] {
 
 /// Returns each signer's presignature, and the body that it has sent.
 fn presign(key: &Key, members: &[u8], seed: u64) -> (ByParty<Presignature>, ByParty<Vec<u8>>) {
-    let (signers, session) = (key.signers(members), key.session(Protocol::Sign, members, seed));
-    let (mut machines, mut queue) = (BTreeMap::new(), Vec::new());
+    let signers = key.signers(members);
+    let session = key.session(Protocol::Sign, members, seed);
+    let mut machines = BTreeMap::new();
+    let mut queue = Vec::new();
     for p in signers.iter() {
         let tape = &mut Tape::new(randomness(seed, p));
         let (machine, first) = Offline::start(&key.shares[&p], &signers, session, tape).unwrap();
@@ -126,7 +128,9 @@ fn same_randomness_gives_the_bytes_of_the_library() {
 
 #[test]
 fn signer_finds_the_same_fault_as_a_node_that_combines_stored_partials() {
-    let (key, members, input) = (make_key(Scheme::Ed25519, 3, 4, 7), [1, 2, 4], input(b"pay", "m/5"));
+    let key = make_key(Scheme::Ed25519, 3, 4, 7);
+    let members = [1, 2, 4];
+    let input = input(b"pay", "m/5");
     let banned = |index| Fault::Malicious { culprit: party(index), round: 2, what: FailedCheck::Partial };
     let malformed = Fault::Violation { culprit: party(4), round: 2, what: BadMessage::Malformed };
     let other_input = Fault::Mismatch { round: 2, what: Disagreement::Input };
@@ -156,7 +160,8 @@ fn signer_finds_the_same_fault_as_a_node_that_combines_stored_partials() {
 fn non_canonical_encodings() -> Vec<[u8; 32]> {
     let with_ends = |middle: u8, first: u8, last: u8| {
         let mut bytes = [middle; 32];
-        (bytes[0], bytes[31]) = (first, last);
+        bytes[0] = first;
+        bytes[31] = last;
         bytes
     };
     let large_y = (0xed..=0xff).flat_map(|first| [0x7f, 0xff].map(|last| with_ends(0xff, first, last)));
@@ -166,7 +171,8 @@ fn non_canonical_encodings() -> Vec<[u8; 32]> {
 #[test]
 fn s_3_10_signer_accepts_exactly_the_commitments_that_the_library_accepts() {
     let key = key_2_of_3(Scheme::Ed25519);
-    let (signers, session) = (key.signers(&[1, 2]), key.session(Protocol::Sign, &[1, 2], 1));
+    let signers = key.signers(&[1, 2]);
+    let session = key.session(Protocol::Sign, &[1, 2], 1);
     let start = |index| Offline::start(&key.shares[&party(index)], &signers, session, &mut rng(index.into())).unwrap();
     let honest = start(1).1.remove(0).bytes;
     let receive = |bytes: &[u8]| start(2).0.message(&key.shares[&party(2)], party(1), bytes, &mut rng(1)).err();

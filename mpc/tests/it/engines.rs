@@ -32,7 +32,8 @@ fn native_reshare_stores_only_a_scalar_which_the_legacy_engine_refuses() {
     // Five numbers, the public key, two public shares with their count, and the scalar. Each value has a length.
     assert_eq!((after[0], after.len()), (2, 5 + 34 + (1 + 2 * 34) + 33));
 
-    let (handshake, back) = (new.handshakes(&BOTH).remove(&party(1)), Key { engine: EcdsaEngine::Legacy, ..new });
+    let handshake = new.handshakes(&BOTH).remove(&party(1));
+    let back = Key { engine: EcdsaEngine::Legacy, ..new };
     for handshake in [None, handshake] {
         assert_eq!(back.start_signer(Batch::new(&BOTH, 1, 1), party(1), handshake).err(), WRONG_ENGINE);
     }
@@ -40,7 +41,8 @@ fn native_reshare_stores_only_a_scalar_which_the_legacy_engine_refuses() {
 
 #[test]
 fn native_engine_needs_pairings_with_exactly_the_other_signers() {
-    let (key, batch) = (key_2_of_3(Scheme::EcdsaSecp256k1), Batch::new(&BOTH, 1, 1));
+    let key = key_2_of_3(Scheme::EcdsaSecp256k1);
+    let batch = Batch::new(&BOTH, 1, 1);
     key.pair(&[1, 3]);
     for handshake in [None, key.handshakes(&[1, 3]).remove(&party(1))] {
         assert_eq!(key.start_signer(batch, party(1), handshake).err(), WRONG_ENGINE);
@@ -61,7 +63,8 @@ fn assert_refuse_each_other<M: Machine>(sessions: [(ByParty<M>, Vec<Packet>); 2]
 
 #[test]
 fn nodes_with_different_engines_never_share_a_session() {
-    let (keys, threshold) = ([legacy_key(), switched_key()], Threshold::new(2, 2).unwrap());
+    let keys = [legacy_key(), switched_key()];
+    let threshold = Threshold::new(2, 2).unwrap();
     let (keys, native) = (keys.each_ref(), &keys[1]);
     native.pair(&BOTH);
     assert_refuse_each_other(keys.map(|key| key.start_batch(Batch::new(&BOTH, 1, 1))));
@@ -80,7 +83,8 @@ fn nodes_with_different_engines_never_share_a_session() {
 fn only_the_native_engine_changes_a_session_id() {
     let id = |scheme, engine| {
         let base = context(Protocol::Sign, scheme, Threshold::new(2, 3).unwrap(), &[party(1), party(3)], 0);
-        let (path, nonces) = (DerivationPath::parse("m/0/7").unwrap(), [1, 3].map(|i| (party(i), [i; 32])).into());
+        let path = DerivationPath::parse("m/0/7").unwrap();
+        let nonces = [1, 3].map(|i| (party(i), [i; 32])).into();
         SessionContext { engine, path, nonces, ..base }.id().digest().to_string()
     };
     let ecdsa = "ba8348aa9ae6124115f5cad77c2bec67dae0fe2f32ba2a585b6bd0d8e6ae6ceb";

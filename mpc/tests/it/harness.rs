@@ -266,7 +266,8 @@ impl Key {
 
     /// Checks that all holders have finished with the same record, and reads their shares from the stored form.
     pub fn from_outputs(epoch: Epoch, outputs: ByParty<Result<KeygenOutput, Fault>>) -> Self {
-        let (mut records, mut shares) = (Vec::new(), BTreeMap::new());
+        let mut records = Vec::new();
+        let mut shares = BTreeMap::new();
         for (p, output) in outputs {
             let KeygenOutput { share, public_key, public_shares, chain_code, transcript } = output.unwrap();
             records.push(KeyRecord {

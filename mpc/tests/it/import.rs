@@ -24,9 +24,12 @@ fn dealt(scheme: Scheme, (t, n): (u32, u32), secret: &[u8], seed: u64) -> Dealt 
 fn params(scheme: Scheme, (t, n): (u32, u32), dealt: &Dealt) -> ImportParams {
     let spec = KeySpec { scheme, threshold: Threshold::new(t, n).unwrap(), purpose: Purpose::Transaction };
     let holders: Vec<_> = spec.threshold.parties().map(node).collect();
-    let (cluster, tenant, name) = ("test".parse().unwrap(), "acme".parse().unwrap(), "hot".parse().unwrap());
+    let cluster = "test".parse().unwrap();
+    let tenant = "acme".parse().unwrap();
+    let name = "hot".parse().unwrap();
     let target = ImportTarget::new(cluster, tenant, name, spec, holders.clone()).unwrap();
-    let (key, cert) = (SigningKey::ed25519(&[1; 32]), Envelope::default());
+    let key = SigningKey::ed25519(&[1; 32]);
+    let cert = Envelope::default();
     let keys =
         holders.into_iter().map(|node| OneTimeKey::sign(target.clone(), node, vec![], UnixMillis(1), &key, &cert));
     ImportParams::new(&ImportRequest::new(keys.collect()).unwrap(), dealt, Digest([5; 32]))
@@ -38,7 +41,9 @@ fn import(scheme: Scheme, secret: &[u8]) -> Key {
     let params = params(scheme, (2, 3), &dealt);
     let threshold = params.target.spec.threshold;
     let session = context(Protocol::Keygen, scheme, threshold, &[], 0).id();
-    let (mut machines, mut queue, mut rng) = (BTreeMap::new(), Vec::new(), rng(2));
+    let mut machines = BTreeMap::new();
+    let mut queue = Vec::new();
+    let mut rng = rng(2);
     for (party, scalar) in threshold.parties().zip(&dealt.shares) {
         let share = DealtShare::new(&params, &node(party), scalar).unwrap();
         let (machine, first) = share.reshare(session, &mut rng).unwrap();

@@ -57,7 +57,8 @@ fn shares_round_trip_and_corrupt_bytes_are_rejected() {
 #[test]
 fn s_4_1_native_share_is_stored_as_one_scalar_and_no_damaged_byte_goes_unnoticed() {
     let key = key_2_of_3(Scheme::EcdsaSecp256k1);
-    let (share, record) = (&key.shares[&party(2)], &key.record);
+    let share = &key.shares[&party(2)];
+    let record = &key.record;
     let with_length = |bytes: &[u8]| [&[bytes.len() as u8], bytes].concat();
     // Version, scheme, party, t and n.
     let mut stored = [vec![2, 1, 2, 2, 3], with_length(&record.public_key), vec![3]].concat();
@@ -90,7 +91,8 @@ fn three_of_five_keygen_succeeds_in_many_delivery_orders() {
 #[test]
 fn keys_of_two_sessions_differ_in_everything() {
     for scheme in ALL {
-        let (a, b) = (make_key(scheme, 2, 3, 1).record, make_key(scheme, 2, 3, 2).record);
+        let a = make_key(scheme, 2, 3, 1).record;
+        let b = make_key(scheme, 2, 3, 2).record;
         assert_ne!(a.public_key, b.public_key);
         assert_ne!(a.chain_code, b.chain_code);
         assert_ne!(a.transcript, b.transcript);

@@ -86,7 +86,8 @@ fn s_3_10_identity_and_torsion_commitments_are_refused() {
     let mut identity = [0; 32];
     identity[0] = 1;
     let mut order_two = [0xFF; 32];
-    (order_two[0], order_two[31]) = (0xEC, 0x7F);
+    order_two[0] = 0xEC;
+    order_two[31] = 0x7F;
     for bad in [identity, order_two, [0; 32], [0xFF; 32]] {
         assert_eq!(fault_at_receiver(&key, |b| b[HEADER_BYTES..][..32].copy_from_slice(&bad)), malformed);
         assert_eq!(fault_at_receiver(&key, |b| b[HEADER_BYTES + 32..].copy_from_slice(&bad)), malformed);
@@ -109,7 +110,8 @@ fn s_3_10_commitments_that_are_not_curve_points_are_rejected() {
 fn s_3_21_a_longer_polynomial_is_refused() {
     // The round that carries the polynomial's points.
     for (scheme, round) in [(Scheme::EcdsaSecp256k1, 2), (Scheme::Ed25519, 1), (Scheme::Taproot, 1)] {
-        let ((machines, queue), mut longer) = (start_keygen(scheme, Threshold::new(3, 3).unwrap(), 31), Vec::new());
+        let (machines, queue) = start_keygen(scheme, Threshold::new(3, 3).unwrap(), 31);
+        let mut longer = Vec::new();
         run(machines, queue, 5, from_1(round, |packet| longer = packet.bytes.clone()));
         let replace_body = |packet: &mut Packet| {
             packet.bytes.truncate(HEADER_BYTES);
@@ -157,7 +159,8 @@ fn duplicates_and_repeats_of_finished_rounds_end_the_session() {
     let (mut machines, queue) = start_keygen(Scheme::Ed25519, threshold, 81);
     let machine = machines.get_mut(&party(2)).unwrap();
     let mut to_2 = queue.iter().filter(|l| l.to == party(2));
-    let (first, second) = (to_2.next().unwrap(), to_2.next().unwrap());
+    let first = to_2.next().unwrap();
+    let second = to_2.next().unwrap();
     machine.message(first.from, &first.bytes, &mut rng(1)).unwrap();
     let fault = machine.message(first.from, &first.bytes, &mut rng(1)).err();
     assert_eq!(fault, Some(Fault::Violation { culprit: first.from, round: 1, what: BadMessage::Duplicate }));

@@ -51,7 +51,8 @@ fn assert_same_result_in_every_order(key: &Key, batch: Batch<'_>, orders: usize)
     let expected: BTreeSet<_> = traffic.iter().filter(|p| p.from == party(2)).map(|packet| &packet.bytes).collect();
     for (order, handshake) in all_orders.into_iter().zip(handshakes) {
         let steps: Vec<_> = order.iter().map(|packet| (packet.from.get(), packet.step(batch.count))).collect();
-        let ((mut signer, mut sent), mut result) = (key.start_signer(batch, party(2), Some(handshake)).unwrap(), None);
+        let (mut signer, mut sent) = key.start_signer(batch, party(2), Some(handshake)).unwrap();
+        let mut result = None;
         assert!(signer.0.is_pairing() && signer.0.missing().len() == 1);
         for packet in order {
             let outgoing = match signer.message(packet.from, &packet.bytes) {
@@ -85,7 +86,8 @@ fn three_signers_of_which_one_pair_needs_a_setup_finish_in_every_delivery_order(
 
 #[test]
 fn pairing_is_reused_until_a_restart_or_new_shares() {
-    let (mut key, both) = (key_2_of_3(Scheme::EcdsaSecp256k1), BTreeSet::from([(1, 2), (2, 1)]));
+    let mut key = key_2_of_3(Scheme::EcdsaSecp256k1);
+    let both = BTreeSet::from([(1, 2), (2, 1)]);
     let setups = |key: &Key, seed| setups_while_signing(key, Batch::new(&[1, 2], 1, seed));
     assert_eq!((setups(&key, 1), setups(&key, 2)), (both.clone(), BTreeSet::new()));
     key.pairings.insert(party(2), Pairings::default());
@@ -105,7 +107,8 @@ fn concurrent_sessions_share_one_setup() {
 
 #[test]
 fn malformed_repeated_and_misaddressed_setups_end_the_session_without_a_ban() {
-    let (key, batch) = (make_key(Scheme::EcdsaSecp256k1, 3, 3, 5), Batch::new(&[1, 2, 3], 1, 1));
+    let key = make_key(Scheme::EcdsaSecp256k1, 3, 3, 5);
+    let batch = Batch::new(&[1, 2, 3], 1, 1);
     // Party 2 waits for party 3 throughout. A setup has a marker before its frame.
     type Change = fn(Vec<u8>) -> Vec<Vec<u8>>;
     let changes: [(Change, _); 8] = [

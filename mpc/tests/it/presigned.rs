@@ -13,7 +13,8 @@ const MEMBERS: [u8; 2] = [1, 3];
 #[test]
 fn partials_of_a_presignature_from_the_pool_combine_without_its_seeds() {
     for scheme in [Scheme::EcdsaSecp256k1, Scheme::Ed25519] {
-        let (key, inputs) = (key_2_of_3(scheme), [input(&[9; 32], "m/0/7")]);
+        let key = key_2_of_3(scheme);
+        let inputs = [input(&[9; 32], "m/0/7")];
         let all = key.presigned(&MEMBERS, 4, |_| {});
         assert_eq!(all[&party(1)].binding(), all[&party(3)].binding());
         let (_, partials) = key.partials(Openings::of(&all).open(all), &inputs);
@@ -44,13 +45,17 @@ fn s_3_11_no_member_can_choose_its_seed_afterwards_or_leave_it_out() {
 
 #[test]
 fn nothing_that_a_presign_session_sends_contains_a_part_of_an_opening() {
-    let (key, members, mut traffic) = (make_key(Scheme::EcdsaSecp256k1, 3, 3, 5), [1, 2, 3], Vec::new());
+    let key = make_key(Scheme::EcdsaSecp256k1, 3, 3, 5);
+    let members = [1, 2, 3];
+    let mut traffic = Vec::new();
     let all = key.presigned(&members, 4, |packet| traffic.extend_from_slice(&packet.bytes));
     let was_sent = |bytes: &[u8]| traffic.windows(bytes.len()).any(|window| window == bytes);
     let openings: Vec<_> = Openings::of(&all).nonces.into_values().flatten().collect();
     assert_eq!(openings.len(), 6);
     for (from, opening) in openings {
-        let (big_r, salt, gamma_u) = (&opening[..33], &opening[33..65], &opening[65..]);
+        let big_r = &opening[..33];
+        let salt = &opening[33..65];
+        let gamma_u = &opening[65..];
         // A point is searched by its x, which also finds its negative.
         assert!(!was_sent(&big_r[1..]) && !was_sent(salt) && !was_sent(&gamma_u[1..]), "opening of {from}");
         // The search does find the commitment to these values.
@@ -101,7 +106,8 @@ fn two_commitments_for_two_peers_give_them_different_bindings() {
 
 #[test]
 fn ecdsa_presignature_takes_at_most_65_kb_for_each_signer_and_peer() {
-    let (key, mut bytes) = (key_2_of_3(Scheme::EcdsaSecp256k1), 0);
+    let key = key_2_of_3(Scheme::EcdsaSecp256k1);
+    let mut bytes = 0;
     key.pair(&MEMBERS);
     let all =
         key.presigned(&MEMBERS, 4, |packet| bytes += if packet.from == party(1) { packet.bytes.len() } else { 0 });

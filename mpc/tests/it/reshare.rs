@@ -15,7 +15,8 @@ const TWO_DEAL: &[(u8, u8)] = &[(1, 1), (2, 2)];
 /// Signs with the shares of `new`, and verifies under the child key of `old` with an independent library.
 pub fn assert_signs_as(old: &Key, new: &Key, members: &[u8]) {
     let input = input(&[7; 32], "m/0/7");
-    let (signature, child) = (new.sign(members, &input, 3).0, old.child(&input.path));
+    let signature = new.sign(members, &input, 3).0;
+    let child = old.child(&input.path);
     match old.record.scheme {
         Scheme::EcdsaSecp256k1 => reference_verify_ecdsa(&child, &input.message, &signature),
         Scheme::Ed25519 => reference_verify_ed25519(&child, &input.message, &signature),
@@ -92,8 +93,10 @@ fn fault_with(key: &Key, t: u32, dealers: &[(u8, u8)], forged: Packet) -> Fault 
 #[test]
 fn dealer_is_blamed_for_a_wrong_term_a_wrong_constant_or_any_changed_byte() {
     for scheme in SCHEMES {
-        let (key, culprit) = (key_2_of_3(scheme), party(2));
-        let (good, fault) = (dealing(&key, 2, ALL_DEAL, 2), |forged| fault_with(&key, 2, ALL_DEAL, forged));
+        let key = key_2_of_3(scheme);
+        let culprit = party(2);
+        let good = dealing(&key, 2, ALL_DEAL, 2);
+        let fault = |forged| fault_with(&key, 2, ALL_DEAL, forged);
         let mut wrong = good.clone();
         wrong.flip_from_end(16);
         assert_eq!(fault(wrong), Fault::Malicious { culprit, round: 1, what: FailedCheck::SecretShare });

@@ -87,7 +87,8 @@ fn rfc_9591_vector() {
         queue.extend(to_packets(party(i), first));
         machines.insert(party(i), Signer(machine, share));
     }
-    let (path, entropy) = (DerivationPath::default(), Digest([0; 32]));
+    let path = DerivationPath::default();
+    let entropy = Digest([0; 32]);
     let input = SignInput { message: b"test".to_vec(), path, merkle_root: None, entropy };
     let mut partials = BTreeMap::new();
     let mut sent = Vec::new();

@@ -87,7 +87,8 @@ impl Key {
     /// Begins the handshake of `me` with the other members.
     pub fn handshake(&self, me: u8, members: &[u8]) -> Handshake {
         let peers: ByParty<_> = members.iter().filter(|i| **i != me).map(|i| (party(*i), node(party(*i)))).collect();
-        let (me, mut rng) = (party(me), rng(!self.handshakes.replace(self.handshakes.get() + 1)));
+        let me = party(me);
+        let mut rng = rng(!self.handshakes.replace(self.handshakes.get() + 1));
         self.pairings[&me].handshake(&self.record.name, &node(me), peers.iter().map(|(p, n)| (*p, n)), NOW, &mut rng)
     }
 
@@ -101,7 +102,8 @@ impl Key {
 
     /// Sets up the members' missing pairings, so that their next session begins with round 1.
     pub fn pair(&self, members: &[u8]) {
-        let (mut all, mut rng) = (self.handshakes(members), rng(self.handshakes.get()));
+        let mut all = self.handshakes(members);
+        let mut rng = rng(self.handshakes.get());
         let setups: Vec<_> = all.iter().map(|(p, handshake)| (*p, handshake.setups(&mut rng).unwrap())).collect();
         for (from, bodies) in setups {
             bodies.iter().for_each(|(to, body)| all.get_mut(to).unwrap().receive_setup(from, body).unwrap());
@@ -115,14 +117,17 @@ impl Key {
         handshake: Option<Handshake>,
     ) -> Result<(BatchSigner<'_>, Vec<Packet>), Fault> {
         let Batch { protocol, members, count, seed } = batch;
-        let (share, mut rng) = (&self.shares[&me], rng(seed * 1000 + u64::from(me.get())));
+        let share = &self.shares[&me];
+        let mut rng = rng(seed * 1000 + u64::from(me.get()));
         let session = self.session(protocol, members, seed);
         let (machine, first) = BatchOffline::start(share, &self.signers(members), session, count, handshake, &mut rng)?;
         Ok((BatchSigner(machine, share, rng), to_packets(me, first).collect()))
     }
 
     pub fn start_batch(&self, batch: Batch<'_>) -> (ByParty<BatchSigner<'_>>, Vec<Packet>) {
-        let (mut handshakes, mut machines, mut queue) = (self.handshakes(batch.members), BTreeMap::new(), Vec::new());
+        let mut handshakes = self.handshakes(batch.members);
+        let mut machines = BTreeMap::new();
+        let mut queue = Vec::new();
         for p in self.signers(batch.members).iter() {
             let (machine, first) = self.start_signer(batch, p, handshakes.remove(&p)).unwrap();
             queue.extend(first);
@@ -133,10 +138,13 @@ impl Key {
 
     /// Starts one presignature outside a batch.
     pub fn start_offline(&self, members: &[u8], seed: u64) -> (ByParty<Signer<'_>>, Vec<Packet>) {
-        let (signers, session) = (self.signers(members), self.session(Protocol::Sign, members, seed));
-        let (mut machines, mut queue) = (BTreeMap::new(), Vec::new());
+        let signers = self.signers(members);
+        let session = self.session(Protocol::Sign, members, seed);
+        let mut machines = BTreeMap::new();
+        let mut queue = Vec::new();
         for p in signers.iter() {
-            let (share, mut rng) = (&self.shares[&p], rng(seed * 1000 + u64::from(p.get())));
+            let share = &self.shares[&p];
+            let mut rng = rng(seed * 1000 + u64::from(p.get()));
             let (machine, first) = Offline::start(share, &signers, session, &mut rng).unwrap();
             queue.extend(to_packets(p, first));
             machines.insert(p, Signer(machine, share));
@@ -210,7 +218,8 @@ impl Key {
         let parties: BTreeSet<_> = to.parties().chain(dealers.keys().copied()).collect();
         let session = self.session(Protocol::Reshare, &[], 0);
         let plan = ResharePlan { from: self.record.clone(), to, dealers };
-        let (mut machines, mut queue) = (BTreeMap::new(), Vec::new());
+        let mut machines = BTreeMap::new();
+        let mut queue = Vec::new();
         for me in parties {
             let share = plan.dealers.get(&me).map(|old| self.shares[old].bare());
             let (machine, first) = Reshare::start(plan.clone(), me, share.as_ref(), session, rng).unwrap();
@@ -221,7 +230,8 @@ impl Key {
     }
 
     pub fn reshare(&self, (t, n): (u32, u32), dealers: &[(u8, u8)]) -> Self {
-        let (to, Epoch(epoch)) = (Threshold::new(t, n).unwrap(), self.record.epoch);
+        let to = Threshold::new(t, n).unwrap();
+        let Epoch(epoch) = self.record.epoch;
         let (machines, queue) = self.start_reshare(to, dealers, &mut rng(epoch.into()));
         let new = Self::from_outputs(Epoch(epoch + 1), run(machines, queue, 5, |_| {}));
         assert_eq!((&new.record.public_key, new.record.chain_code), (&self.record.public_key, self.record.chain_code));

@@ -113,7 +113,8 @@ fn bad_frost_partial_is_blamed_on_its_signer() {
 fn s_3_18_partials_for_another_input_are_distinguished_from_invalid_partials() {
     for (scheme, round) in [(Scheme::EcdsaSecp256k1, 3), (Scheme::Ed25519, 2), (Scheme::Taproot, 2)] {
         let key = key_2_of_3(scheme);
-        let (one, two) = (input(&[1; 32], "m"), input(&[2; 32], "m"));
+        let one = input(&[1; 32], "m");
+        let two = input(&[2; 32], "m");
         let signers = key.signers(&[1, 2]);
         let all = partials(&key, &one);
         let mismatch = Err(Fault::Mismatch { round, what: Disagreement::Input });

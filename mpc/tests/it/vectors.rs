@@ -61,8 +61,10 @@ struct Replay {
 
 impl Replay {
     fn keygen(&mut self, step: &Value) {
-        let (session, mut tapes) = (session(step), tapes(step));
-        let (mut machines, mut queue) = (BTreeMap::new(), Vec::new());
+        let session = session(step);
+        let mut tapes = tapes(step);
+        let mut machines = BTreeMap::new();
+        let mut queue = Vec::new();
         for (me, tape) in &mut tapes {
             let (machine, first) = Keygen::start(session.scheme, session.threshold, *me, session.id(), tape).unwrap();
             machines.insert(*me, machine);
@@ -73,11 +75,14 @@ impl Replay {
     }
 
     fn reshare(&mut self, step: &Value) {
-        let (old, session, mut tapes) = (&self.keys[text(&step["key"])], session(step), tapes(step));
+        let old = &self.keys[text(&step["key"])];
+        let session = session(step);
+        let mut tapes = tapes(step);
         let dealers = list(&step["dealers"]).map(|dealer| (index(&dealer["index"]), index(&dealer["old_index"])));
         let to = Threshold::new(number(&step["new_threshold"]), number(&step["new_holders"])).unwrap();
         let plan = ResharePlan { from: old.record.clone(), to, dealers: dealers.collect() };
-        let (mut machines, mut queue) = (BTreeMap::new(), Vec::new());
+        let mut machines = BTreeMap::new();
+        let mut queue = Vec::new();
         for (me, tape) in &mut tapes {
             let share = plan.dealers.get(me).map(|dealer| old.shares[dealer].bare());
             let (machine, first) = Reshare::start(plan.clone(), *me, share.as_ref(), session.id(), tape).unwrap();
@@ -104,7 +109,8 @@ impl Replay {
 
     /// Runs the offers, setups and rounds of a session.
     fn presignatures(&mut self, step: &Value, mut tapes: ByParty<Tape>) -> ByParty<Result<Presignatures, Fault>> {
-        let (key, session) = (&self.keys[text(&step["key"])], session(step));
+        let key = &self.keys[text(&step["key"])];
+        let session = session(step);
         let mut handshakes = BTreeMap::new();
         for ((me, name), tape) in session.parties.iter().zip(tapes.values_mut()) {
             let peers = session.parties.iter().filter(|(p, _)| p != me).map(|(p, name)| (*p, name));
@@ -114,9 +120,11 @@ impl Replay {
         assert_between(&step["offers"], tapes.len(), |from, to| handshakes[&from].offer(to));
         exchange_offers(&mut handshakes);
         let signers = SignerSet::new(key.record.threshold, &Vec::from_iter(tapes.keys().copied())).unwrap();
-        let (mut machines, mut queue) = (BTreeMap::new(), Vec::new());
+        let mut machines = BTreeMap::new();
+        let mut queue = Vec::new();
         for (me, tape) in &mut tapes {
-            let (share, handshake) = (&key.shares[me], handshakes.remove(me));
+            let share = &key.shares[me];
+            let handshake = handshakes.remove(me);
             let (machine, first) =
                 BatchOffline::start(share, &signers, session.id(), count(step), handshake, tape).unwrap();
             machines.insert(*me, BatchSigner(machine, share, tape));
@@ -160,7 +168,8 @@ impl Replay {
     fn open(&mut self, step: &Value) {
         for recorded in list(&step["signatures"]) {
             let (key, pool) = self.pools.get_mut(text(&step["pool"])).unwrap();
-            let (key, all) = (key.clone(), pool.remove(&(number(&recorded["presignature"]) as usize)).unwrap());
+            let key = key.clone();
+            let all = pool.remove(&(number(&recorded["presignature"]) as usize)).unwrap();
             assert_between(&recorded["openings"], all.len(), |from, to| all[&from].nonce_opening(to));
             let partials = self.signatures(&key, Openings::of(&all).open(all), std::slice::from_ref(recorded));
             assert_eq!(Value::from_iter(partials.values().map(hex::encode)), recorded["partials"]);
@@ -180,10 +189,12 @@ impl Replay {
             merkle_root: None,
             entropy: digest(&one["entropy"]),
         };
-        let (key, inputs) = (&self.keys[key], Vec::from_iter(recorded.iter().map(input)));
+        let key = &self.keys[key];
+        let inputs = Vec::from_iter(recorded.iter().map(input));
         let (signatures, partials) = key.sign_with(presignatures, &inputs);
         for ((signature, input), recorded) in signatures.iter().zip(&inputs).zip(recorded) {
-            let (r, s) = (digest(&recorded["r"]).0, digest(&recorded["s"]).0);
+            let r = digest(&recorded["r"]).0;
+            let s = digest(&recorded["s"]).0;
             assert_eq!(*signature, Signature::Ecdsa { r, s, recovery_id: number(&recorded["recovery_id"]) as u8 });
             assert_eq!(key.child(&input.path), bytes(&recorded["child_key"]));
             reference_verify_ecdsa(&bytes(&recorded["child_key"]), &input.message, signature);

@@ -40,7 +40,9 @@ fn compressed(point: &[u8]) -> Vec<u8> {
 /// matching recovery ID.
 #[test]
 fn ecdsa_verification_matches_wycheproof() {
-    let (mut low, mut high, mut invalid) = (0, 0, 0);
+    let mut low = 0;
+    let mut high = 0;
+    let mut invalid = 0;
     for group in ecdsa::TestSet::load(TestName::EcdsaSecp256k1Sha256P1363).unwrap().test_groups {
         let key = compressed(&group.key.key);
         for test in group.tests {
@@ -48,7 +50,8 @@ fn ecdsa_verification_matches_wycheproof() {
                 assert!(test.result.must_fail(), "{}", test.tc_id);
                 continue;
             };
-            let (r, s) = (bytes[..32].try_into().unwrap(), bytes[32..].try_into().unwrap());
+            let r = bytes[..32].try_into().unwrap();
+            let s = bytes[32..].try_into().unwrap();
             let is_low = *hex::encode(s) <= *HALF;
             let expected = usize::from(test.result == TestResult::Valid && is_low);
             assert_eq!(valid_recovery_ids(&key, &test.msg, r, s), expected, "{}", test.tc_id);
@@ -65,7 +68,8 @@ fn ecdsa_verification_matches_wycheproof() {
 /// DER signatures, for which a high s is invalid: it would be a second signature that the signer never made.
 #[test]
 fn ecdsa_verification_matches_wycheproof_on_malleability() {
-    let (mut valid, mut invalid) = (0, 0);
+    let mut valid = 0;
+    let mut invalid = 0;
     for group in ecdsa::TestSet::load(TestName::EcdsaSecp256k1Sha256Bitcoin).unwrap().test_groups {
         let key = compressed(&group.key.key);
         for test in group.tests {
@@ -74,7 +78,8 @@ fn ecdsa_verification_matches_wycheproof_on_malleability() {
                 continue;
             };
             let bytes: [u8; 64] = parsed.to_bytes().into();
-            let (r, s) = (bytes[..32].try_into().unwrap(), bytes[32..].try_into().unwrap());
+            let r = bytes[..32].try_into().unwrap();
+            let s = bytes[32..].try_into().unwrap();
             let expected = test.result == TestResult::Valid;
             assert_eq!(valid_recovery_ids(&key, &test.msg, r, s), usize::from(expected), "{}", test.tc_id);
             if expected { valid += 1 } else { invalid += 1 }
@@ -91,7 +96,9 @@ fn ecdsa_verification_reduces_the_digest_and_needs_the_compressed_key() {
     for digest in [[0; 32], [1; 32], secp256k1::constants::CURVE_ORDER, [0xff; 32]] {
         let signature = secp256k1::SECP256K1.sign_ecdsa_recoverable(secp256k1::Message::from_digest(digest), &secret);
         let (id, bytes) = signature.serialize_compact();
-        let (r, s, id) = (bytes[..32].try_into().unwrap(), bytes[32..].try_into().unwrap(), i32::from(id) as u8);
+        let r = bytes[..32].try_into().unwrap();
+        let s = bytes[32..].try_into().unwrap();
+        let id = i32::from(id) as u8;
         assert!(accepts_ecdsa(&key.serialize(), &digest, r, s, id));
         assert!(!accepts_ecdsa(&key.serialize(), &digest[1..], r, s, id));
         let negated = key.negate(secp256k1::SECP256K1).serialize();
@@ -103,7 +110,8 @@ fn ecdsa_verification_reduces_the_digest_and_needs_the_compressed_key() {
 
 #[test]
 fn ed25519_verification_matches_wycheproof() {
-    let (mut valid, mut invalid) = (0, 0);
+    let mut valid = 0;
+    let mut invalid = 0;
     for group in eddsa::TestSet::load(eddsa::TestName::Ed25519).unwrap().test_groups {
         for test in group.tests {
             let parsed = <[u8; 64]>::try_from(&test.sig[..]).ok();

@@ -62,7 +62,9 @@ fn cursors_dates_and_event_type_filters_are_parsed() {
 fn expiry_reminders_start_more_than_a_week_early_and_repeat_daily_after_expiry() {
     const HOUR_MS: u64 = 3_600_000;
     let bundle = tally_domain::activation::BundleName { version: 7, digest: tally_domain::Digest([7; 32]) };
-    let (cluster, node, expiry) = ("prod".parse().unwrap(), "node-1".parse().unwrap(), UnixMillis(720 * HOUR_MS));
+    let cluster = "prod".parse().unwrap();
+    let node = "node-1".parse().unwrap();
+    let expiry = UnixMillis(720 * HOUR_MS);
     let event_at = |hour: u64| {
         let now = UnixMillis(hour * HOUR_MS);
         let reminder = tally_events::reminder::Reminder::of_expiry(bundle, expiry, now)?;

@@ -167,7 +167,8 @@ fn append_to(output: &mut Vec<u8>) -> impl FnMut(&[u8]) -> Result<(), EncryptErr
 
 /// Builds the packet that carries the session key to the recipient.
 fn session_key_packet(recipient: RecipientKey<'_>, session_key: &[u8]) -> Result<Vec<u8>, EncryptError> {
-    let (n, e) = (packets::significant(recipient.modulus), packets::significant(recipient.exponent));
+    let n = packets::significant(recipient.modulus);
+    let e = packets::significant(recipient.exponent);
     let key: PublicEncryptingKey = PublicKeyComponents { n, e }.try_into().map_err(|_| EncryptError::Key)?;
     let key = Pkcs1PublicEncryptingKey::new(key)?;
     let checksum = session_key.iter().fold(0_u16, |sum, byte| sum.wrapping_add(u16::from(*byte)));

@@ -85,7 +85,9 @@ fn gpg_rejects_a_message_that_is_changed_or_lacks_its_end() {
 
 #[test]
 fn numbers_that_are_no_rsa_key_are_refused() {
-    let (short, odd, even) = ([0xff; 128], [0xff; 384], [0xfe; 384]);
+    let short = [0xff; 128];
+    let odd = [0xff; 384];
+    let even = [0xfe; 384];
     for (modulus, exponent) in
         [(&short[..], &[1, 0, 1][..]), (&even, &[1, 0, 1]), (&odd, &[1]), (&odd, &[4]), (&[], &[])]
     {

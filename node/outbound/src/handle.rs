@@ -73,7 +73,8 @@ impl Outbound {
         let mut state = self.state.lock();
         let old = std::mem::take(&mut *state);
         for processor in processors {
-            let (name, count) = (processor.settings.name.clone(), processor.settings.slots);
+            let name = processor.settings.name.clone();
+            let count = processor.settings.slots;
             // Calls in progress keep counting, unless the number of slots changes.
             let kept = old.processors.get(&name).filter(|(old, _)| old.settings.slots == count);
             let slots = kept.map_or_else(|| Arc::new(Semaphore::new(count as usize)), |(_, slots)| slots.clone());
@@ -149,7 +150,8 @@ impl Connection {
     /// # Errors
     /// When there is no response. The processor may have acted on the request, which must not be sent again.
     pub async fn send(self, request: RenderedRequest, redactor: Redactor) -> Result<Response, InDoubt> {
-        let (route, card) = (&self.route, redactor.to_bytes());
+        let route = &self.route;
+        let card = redactor.to_bytes();
         let order = Request {
             path: route.path(),
             headers: request.headers.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect(),

@@ -108,7 +108,8 @@ impl Processor {
     /// With a proxy, the name is not resolved here: a network that drops queries for outside names would delay every
     /// payment.
     pub(crate) async fn connect(&self) -> anyhow::Result<TlsStream<TcpStream>> {
-        let (host, port) = (self.settings.host.as_str(), self.settings.port);
+        let host = self.settings.host.as_str();
+        let port = self.settings.port;
         let tcp = match &self.proxy {
             Some(proxy) => proxy.connect(host, port).await?,
             None => connect_directly(host, port, &self.filter).await?,

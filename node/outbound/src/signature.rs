@@ -141,7 +141,8 @@ pub(crate) fn withhold_digest(bytes: &[u8], redactor: &mut Redactor) {
 }
 
 fn parse(template: &str) -> anyhow::Result<Vec<Part>> {
-    let (mut parts, mut rest) = (Vec::new(), template);
+    let mut parts = Vec::new();
+    let mut rest = template;
     while let Some((text, after)) = rest.split_once("{{") {
         let (name, after) = after.split_once("}}").context("a placeholder has no closing braces")?;
         parts.extend([Part::Text(text.into()), placeholder(name.trim())?]);

@@ -30,7 +30,8 @@ const OLD_VERSIONS: usize = 30_000;
 
 fn main() {
     let megabytes = std::env::args().find_map(|argument| argument.parse().ok()).unwrap_or(3_000_u64);
-    let (a, b) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let a = TempDir::new().unwrap();
+    let b = TempDir::new().unwrap();
     fill_and_measure_baselines(a.path(), megabytes);
     let mut primary = Postgres::start(free_port());
     // The standby must not fall behind the oldest WAL that the primary keeps.
@@ -85,7 +86,8 @@ fn main() {
 }
 
 fn fill_and_measure_baselines(dir: &Path, megabytes: u64) {
-    let (file, copy) = (dir.join("tally.db"), dir.join("copy"));
+    let file = dir.join("tally.db");
+    let copy = dir.join("copy");
     let store = SqliteStore::open(&file).unwrap();
     (0..megabytes.div_ceil(4)).for_each(|_| commit(&store, 4, 1_000_000 / ENTRY_BYTES));
     rates("baseline, SQLite only", &store);
@@ -131,7 +133,8 @@ fn commit(store: &SqliteStore, batches: usize, entries: usize) {
 
 fn rates(condition: &str, store: &SqliteStore) {
     for callers in [1, 32] {
-        let (began, mut waits) = (Instant::now(), Vec::new());
+        let began = Instant::now();
+        let mut waits = Vec::new();
         while began.elapsed() < SAMPLE {
             let sent = Instant::now();
             commit(store, callers, 1);
@@ -145,7 +148,8 @@ fn rates(condition: &str, store: &SqliteStore) {
 }
 
 fn timed<T>(what: &str, work: impl FnOnce() -> T) -> T {
-    let (began, value) = (Instant::now(), work());
+    let began = Instant::now();
+    let value = work();
     println!("{what}: {:.2} s", began.elapsed().as_secs_f64());
     value
 }

@@ -107,7 +107,8 @@ impl Database {
     /// Checks that each connection has a server process of its own, and keeps it. Otherwise a session would lose its
     /// prepared statements and its settings, including `synchronous_commit`. This leaves nothing in a pooled session.
     pub(crate) fn check_no_pooler(&self) -> Result<(), ReplicaError> {
-        let (one, other) = (self.open()?, self.open()?);
+        let one = self.open()?;
+        let other = self.open()?;
         if one.server_process()? == other.server_process()? { Err(ReplicaError::Pooler) } else { Ok(()) }
     }
 

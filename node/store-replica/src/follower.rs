@@ -113,7 +113,8 @@ impl Follower {
     /// # Errors
     /// [`ReplicaError`]. After a [database error](ReplicaError::is_database_error), the next poll may succeed.
     pub fn poll(&mut self) -> Result<PollOutcome, ReplicaError> {
-        let (session, replica) = (&mut self.session, &*self.replica);
+        let session = &mut self.session;
+        let replica = &*self.replica;
         let lease = lease::read(session)?;
         lease.check(replica)?;
         let is_caught_up = catch_up(session, replica, &replica.store, lease.head, Some(&mut self.copy_check))?;
@@ -145,9 +146,11 @@ impl Follower {
     }
 
     fn take_lease(&mut self, head: Position, local_position: Position) -> Result<PollOutcome, ReplicaError> {
-        let (session, replica, term) = (&mut self.session, &self.replica, Term(fresh_id()?));
-        let (listeners, sent_at) =
-            (replica.key.seal(&lease::listeners_context(term), self.listeners.clone())?, owner::boot_time_ms());
+        let session = &mut self.session;
+        let replica = &self.replica;
+        let term = Term(fresh_id()?);
+        let listeners = replica.key.seal(&lease::listeners_context(term), self.listeners.clone())?;
+        let sent_at = owner::boot_time_ms();
         if !lease::take(session, &replica.settings, (term, &listeners), head, local_position)? {
             return Ok(PollOutcome::Follows(
                 status::replica_ahead(session, local_position)?
@@ -175,7 +178,8 @@ impl Follower {
         let patience = NEW_SERVER_WAIT + REPORT_INTERVAL;
         let mut until = Instant::now() + patience;
         loop {
-            let (left_before, outcome) = (self.lease_left, self.poll()?);
+            let left_before = self.lease_left;
+            let outcome = self.poll()?;
             // The owner's lease may be longer than this replica's own, so wait for as long as nobody renews it.
             let is_running_out = left_before.zip(self.lease_left).is_none_or(|(before, now)| now < before);
             match outcome {

@@ -174,8 +174,10 @@ pub fn take(
         current_row!(),
         " AND head = $4 AND head_term = $5 AND NOT EXISTS (SELECT FROM tally_replica WHERE seq > $6) RETURNING one"
     );
-    let (holder, lease) = (settings.address.as_str(), settings.lease.as_secs_f64());
-    let (head_seq, local_position) = (head.seq.cast_signed(), local_position.seq.cast_signed());
+    let holder = settings.address.as_str();
+    let lease = settings.lease.as_secs_f64();
+    let head_seq = head.seq.cast_signed();
+    let local_position = local_position.seq.cast_signed();
     session
         .changes_rows(sql, &[&&term.0[..], &holder, &listeners, &head_seq, &&head.term.0[..], &local_position, &lease])
 }

@@ -97,7 +97,8 @@ impl Ownership {
             appends,
             status,
         });
-        let (shared, thread_replica) = (state.clone(), replica.clone());
+        let shared = state.clone();
+        let thread_replica = replica.clone();
         let keeper =
             std::thread::Builder::new().name("tally-lease".into()).spawn(move || run_keeper(&shared, &thread_replica));
         Ok(Self {
@@ -173,9 +174,11 @@ impl Drop for Ownership {
 
 /// Reports, reads the status, and starts the maintenance thread, until the ownership ends.
 fn run_keeper(state: &LeaseState, replica: &Replica) {
-    let (mut session, mut failing) = (replica.settings.database.session().without_pinned_commit_mode(), false);
+    let mut session = replica.settings.database.session().without_pinned_commit_mode();
+    let mut failing = false;
     std::thread::scope(|scope| {
-        let (mut watch, mut maintainer) = (SnapshotWatch::default(), None);
+        let mut watch = SnapshotWatch::default();
+        let mut maintainer = None;
         while state.check().is_ok() {
             let outcome = renew_and_report(&mut session, state, replica, &mut watch);
             if let (Err(error), false, None) = (&outcome, failing, state.loss.get()) {
@@ -234,7 +237,8 @@ impl Appender {
         sealed: Option<&[u8]>,
         renewal: Option<Duration>,
     ) -> Result<(), ReplicaError> {
-        let (started_at, mut tries) = (Instant::now(), 0_u32);
+        let started_at = Instant::now();
+        let mut tries = 0_u32;
         loop {
             self.state.check()?;
             let sent_at = boot_time_ms();
@@ -266,7 +270,8 @@ impl Appender {
         sealed: Option<&[u8]>,
         renewal: Option<Duration>,
     ) -> Result<bool, ReplicaError> {
-        let (session, term) = (&mut self.session, self.state.term);
+        let session = &mut self.session;
+        let term = self.state.term;
         // If the append adds nothing, an earlier attempt may already have written the entry. The renewal succeeds only
         // if the journal ends at `head`.
         if sealed.map_or(Ok(false), |sealed| journal::append(session, head, sealed, renewal))?

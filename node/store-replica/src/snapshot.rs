@@ -120,7 +120,9 @@ impl Schedule {
         let Some(row) = session.rows(sql, &[&replica.settings.snapshot_after.cast_signed()])?.pop() else {
             return Ok(true);
         };
-        let (is_recent, seq, head) = (row.try_get::<_, bool>(0)?, lease::number(&row, 1)?, lease::number(&row, 2)?);
+        let is_recent = row.try_get::<_, bool>(0)?;
+        let seq = lease::number(&row, 1)?;
+        let head = lease::number(&row, 2)?;
         if is_recent {
             return Ok(false);
         }
@@ -159,7 +161,8 @@ pub fn create(
     let position = position(&scratch.open()?)?;
     let mut file = File::open(&path).map_err(file_error(&path))?;
     let bytes = file.metadata().map_err(file_error(&path))?.len();
-    let (new, previous) = (Snapshot { id: fresh_id()?.to_vec(), seq: position.seq, bytes }, newest(session)?);
+    let new = Snapshot { id: fresh_id()?.to_vec(), seq: position.seq, bytes };
+    let previous = newest(session)?;
     delete_orphaned_chunks(session, term)?;
     for number in 0..new.chunks() {
         may_continue()?;
@@ -190,7 +193,9 @@ fn publish(session: &mut Session, new: &Snapshot, position: Position, term: Term
          ), older AS (DELETE FROM tally_snapshot WHERE EXISTS (SELECT FROM owner))
          INSERT INTO tally_snapshot SELECT $2, $3, $5, written, clock_timestamp() FROM owner RETURNING seq"
     );
-    let (seq, bytes, chunks) = (new.seq.cast_signed(), new.bytes.cast_signed(), new.chunks().cast_signed());
+    let seq = new.seq.cast_signed();
+    let bytes = new.bytes.cast_signed();
+    let chunks = new.chunks().cast_signed();
     match session.changes_rows(sql, &[&&term.0[..], &new.id, &seq, &&position.term.0[..], &bytes, &chunks])? {
         true => Ok(()),
         false => {

@@ -100,7 +100,8 @@ pub fn report(
              = (excluded.seq, excluded.behind, excluded.version, excluded.schema, excluded.seen)"
     );
     let copy = copy.map(|copy| [COPY_SEPARATOR, copy.as_str()].concat()).unwrap_or_default();
-    let (version, schema) = (format!("{}{copy}", env!("CARGO_PKG_VERSION")), i64::from(SCHEMA));
+    let version = format!("{}{copy}", env!("CARGO_PKG_VERSION"));
+    let schema = i64::from(SCHEMA);
     session.rows(sql, &[&replica.settings.address, &local_position.seq.cast_signed(), &version, &schema]).map(drop)
 }
 

@@ -54,7 +54,8 @@ pub fn move_in<T, E: From<ReplicaError>>(
     if replica.copy_differs()? {
         return Err(ReplicaError::CopyDiffers.into());
     }
-    let (mut session, term) = (settings.database.session(), Term(fresh_id()?));
+    let mut session = settings.database.session();
+    let term = Term(fresh_id()?);
     session.script(tables::DEFINITION)?;
     let was_standalone =
         !matches!(store.replication_status().map_err(ReplicaError::from)?, ReplicationStatus::Replica(_));
@@ -103,7 +104,8 @@ fn upload(session: &mut Session, replica: &Replica, head: Position) -> Result<()
              WHERE tally_owner.state <> 'ready' AND tally_owner.node = $2 RETURNING one
          ), replicas AS (DELETE FROM tally_replica WHERE EXISTS (SELECT FROM owner)) SELECT one FROM owner"
     );
-    let (Settings { node, address, .. }, term) = (&replica.settings, &head.term.0[..]);
+    let Settings { node, address, .. } = &replica.settings;
+    let term = &head.term.0[..];
     if !session.changes_rows(sql, &[&LAYOUT, node, &replica.key.sealed, &term, address, &head.seq.cast_signed()])? {
         return Err(ReplicaError::MovedIn);
     }
@@ -126,7 +128,8 @@ pub fn move_out<T, E: From<ReplicaError>>(
     check: impl FnOnce(&SqliteStore) -> Result<T, E>,
 ) -> Result<Option<MoveProof<T>>, E> {
     let mut session = replica.settings.database.session();
-    let (lease, status) = (lease::read(&mut session)?, replica.store.replication_status().map_err(ReplicaError::from)?);
+    let lease = lease::read(&mut session)?;
+    let status = replica.store.replication_status().map_err(ReplicaError::from)?;
     if status == ReplicationStatus::Standalone {
         return Err(ReplicaError::NotMoved.into());
     }
@@ -165,7 +168,8 @@ fn verify_rebuilt<T, E: From<ReplicaError>>(
 }
 
 fn same_tables(one: &SqliteStore, other: &SqliteStore) -> Result<Vec<TableDigest>, ReplicaError> {
-    let (one, other) = (one.table_digests()?, other.table_digests()?);
+    let one = one.table_digests()?;
+    let other = other.table_digests()?;
     match one.iter().chain(&other).find(|table| !one.contains(table) || !other.contains(table)) {
         Some(mismatch) => Err(ReplicaError::TableMismatch { table: mismatch.table.clone() }),
         None => Ok(one),

@@ -135,7 +135,8 @@ impl Postgres {
 
     /// Starts it, and waits until it takes connections.
     pub fn run(&mut self) {
-        let (log, end) = (self.dir.path().join("log"), Instant::now() + WAIT_MAX);
+        let log = self.dir.path().join("log");
+        let end = Instant::now() + WAIT_MAX;
         while !output(&mut self.client("pg_isready")).status.success() {
             // It does not start while a process of its last run is still ending.
             if self.process.as_mut().is_none_or(|process| process.try_wait().unwrap().is_some()) {

@@ -70,7 +70,8 @@ fn id(n: u64) -> RequestId {
 /// Write batch `nth` of request `n`.
 fn batch(n: u64, nth: usize) -> WriteBatch {
     let blob = |bytes: usize| vec![0x5a; bytes];
-    let (tenant, request) = (tenant(), id(n));
+    let tenant = tenant();
+    let request = id(n);
     let attempt = AttemptId { tenant: tenant.clone(), request, attempt: Attempt(1) };
     let write = match nth {
         0 => Write::ReserveId(ReserveId {

@@ -73,7 +73,8 @@ impl FilledStore {
         for at in 0..LOOKUPS {
             // Pick pseudorandomly among all card tokens.
             let n = (round * LOOKUPS + at).wrapping_mul(0x9e37_79b9_7f4a_7c15) % self.tokens;
-            let (token, key) = (token(n), (IndexKeyNumber(1), fingerprint(n)));
+            let token = token(n);
+            let key = (IndexKeyNumber(1), fingerprint(n));
             let began = Instant::now();
             assert!(black_box(self.store.token(&reusing(), &token).unwrap()).is_some());
             self.lookup_times[0].push(began.elapsed());
@@ -85,7 +86,8 @@ impl FilledStore {
 }
 
 fn main() {
-    let (mut few, mut many) = (filled(FEW), filled(MANY));
+    let mut few = filled(FEW);
+    let mut many = filled(MANY);
     for round in 0..ROUNDS {
         few.time_lookups(round);
         many.time_lookups(round);

@@ -146,8 +146,12 @@ fn reserve_id(c: &Connection, row: &ReserveId, first_entry: u64) -> Result<(), S
     let sql = "INSERT INTO request (tenant, request, intent_digest, client, key, action, claimed_at, updated_at, voted,
                                     first_leaf)
                VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?7, 0, ?8)";
-    let (client, action, first_entry) = (row.client.as_str(), row.action.number(), first_entry.cast_signed());
-    let (tenant, key, at) = (row.tenant.as_str(), row.key.as_str(), row.at.0.cast_signed());
+    let client = row.client.as_str();
+    let action = row.action.number();
+    let first_entry = first_entry.cast_signed();
+    let tenant = row.tenant.as_str();
+    let key = row.key.as_str();
+    let at = row.at.0.cast_signed();
     run(c, sql, params![tenant, row.request.0, row.intent_digest.0, client, key, action, at, first_entry]).map(|_| ())
 }
 
@@ -155,7 +159,9 @@ fn replace_intent(c: &Connection, row: &ReserveId, first_entry: u64) -> Result<(
     let sql = "UPDATE request SET intent_digest = ?3, key = ?4, action = ?5, claimed_at = ?6, updated_at = ?6,
                refused = NULL, first_leaf = ?7
                WHERE tenant = ?1 AND request = ?2";
-    let (tenant, key, at) = (row.tenant.as_str(), row.key.as_str(), row.at.0.cast_signed());
+    let tenant = row.tenant.as_str();
+    let key = row.key.as_str();
+    let at = row.at.0.cast_signed();
     run(
         c,
         sql,

@@ -84,7 +84,8 @@ pub fn segment_containing(c: &Connection, entry: u64) -> Read<Option<SegmentRow>
     let sql = "SELECT first_entry, end_entry, root, newest_at FROM archive_segment WHERE end_entry > ?1
                ORDER BY end_entry LIMIT 1";
     first(c, sql, [i64::try_from(entry).unwrap_or(i64::MAX)], |row| {
-        let (root, newest_at) = (Digest(column(row, 2)?), UnixMillis(number(row, 3)?));
+        let root = Digest(column(row, 2)?);
+        let newest_at = UnixMillis(number(row, 3)?);
         Ok(SegmentRow { entries: number(row, 0)?..number(row, 1)?, root, newest_at })
     })
 }

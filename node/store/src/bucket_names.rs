@@ -29,7 +29,8 @@ impl SqliteStore {
     ) -> Result<Vec<(NamedBucket, UnixMillis)>, StoreError> {
         let sql = "SELECT line, forgotten, limit_id FROM line JOIN line_name USING (line)
                    WHERE line > ?1 ORDER BY line LIMIT ?2";
-        let (mut after, mut selected) = (Vec::<u8>::new(), BTreeMap::<String, BTreeSet<_>>::new());
+        let mut after = Vec::<u8>::new();
+        let mut selected = BTreeMap::<String, BTreeSet<_>>::new();
         loop {
             let page = all(&self.reader(), sql, params![after, SCAN_PAGE], |row| {
                 Ok((BucketId(Digest(column(row, 0)?)), UnixMillis(number(row, 1)?), column::<String>(row, 2)?))

@@ -22,7 +22,9 @@ pub fn store(c: &Connection, write: &BundleWrite) -> Result<(), StoreError> {
         BundleWrite::Propose { bundle, previous, envelope, restrictive: is_restrictive, at, vote_due_at: due } => {
             let sql = "INSERT INTO bundle (version, digest, previous, envelope, tightens, first_seen, due)
                        VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)";
-            let (version, at, due) = (bundle.version.cast_signed(), at.0.cast_signed(), due.0.cast_signed());
+            let version = bundle.version.cast_signed();
+            let at = at.0.cast_signed();
+            let due = due.0.cast_signed();
             run(c, sql, params![version, bundle.digest.0, previous.0, envelope, is_restrictive, at, due]).map(|_| ())
         }
         BundleWrite::Vote { previous, bundle, message, .. } => vote(c, *previous, *bundle, message),
@@ -33,12 +35,14 @@ pub fn store(c: &Connection, write: &BundleWrite) -> Result<(), StoreError> {
         BundleWrite::Veto { bundle, vetoed_by: by, message, at } => {
             let sql = "INSERT INTO bundle_veto (digest, node, version, statement, updated_at)
                        VALUES (?1, ?2, ?3, ?4, ?5) ON CONFLICT DO NOTHING";
-            let (version, at) = (bundle.version.cast_signed(), at.0.cast_signed());
+            let version = bundle.version.cast_signed();
+            let at = at.0.cast_signed();
             run(c, sql, params![bundle.digest.0, by.as_str(), version, message, at]).map(|_| ())
         }
         BundleWrite::Activate { bundle, previous, envelope, certificate, at } => {
             // The quorum's bundle replaces another one with the same version that this node saw first.
-            let (version, at) = (bundle.version.cast_signed(), at.0.cast_signed());
+            let version = bundle.version.cast_signed();
+            let at = at.0.cast_signed();
             run(c, "DELETE FROM bundle WHERE version = ?1 AND digest <> ?2", params![version, bundle.digest.0])?;
             let sql = "INSERT INTO bundle (version, digest, previous, envelope, tightens, first_seen, due, certificate,
                                            activated_at)
@@ -75,7 +79,8 @@ fn put_round(c: &Connection, previous: Digest, RoundRow { kind, round, proof }: 
     let sql = "INSERT INTO bundle_round (previous, digest, repeatable, voted, version, number, proof)
                VALUES (?1, ?2, ?3, ?6 IS NOT NULL, ?4, ?5, ?6)
                ON CONFLICT DO UPDATE SET number = ?5, proof = ?6 WHERE number < ?5";
-    let (version, number) = (round.bundle.version.cast_signed(), round.number.cast_signed());
+    let version = round.bundle.version.cast_signed();
+    let number = round.number.cast_signed();
     let is_repeatable = *kind == VoteKind::Repeatable;
     run(c, sql, params![previous.0, round.bundle.digest.0, is_repeatable, version, number, proof]).map(|_| ())
 }

@@ -40,7 +40,10 @@ pub fn progress(c: &Connection) -> Result<Option<CompactionProgress>, StoreError
 /// Compacts the requests of the next log entries. Entries that have been dropped meanwhile are skipped.
 pub fn step(c: &Connection) -> Result<(), StoreError> {
     let Some(CompactionProgress { done, total }) = progress(c)? else { return Ok(()) };
-    let (mut unpacker, mut start, mut entries, mut bytes) = (Unpacker::new(c), None, Vec::new(), 0);
+    let mut unpacker = Unpacker::new(c);
+    let mut start = None;
+    let mut entries = Vec::new();
+    let mut bytes = 0;
     let sql = "SELECT idx, leaf FROM log WHERE idx >= ?1 AND idx < ?2 ORDER BY idx LIMIT ?3";
     scan(c, sql, params![done.cast_signed(), total.cast_signed(), STEP_ENTRIES], |row| {
         let index = number(row, 0)?;

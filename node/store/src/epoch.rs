@@ -30,7 +30,9 @@ pub fn put(c: &Connection, row: &EpochRow) -> Result<(), StoreError> {
     };
     let sql = "INSERT OR REPLACE INTO key_epoch (name, epoch, record, state, request, until, sealed_share, certificate)
                VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)";
-    let (name, epoch, record) = (row.record.name.as_str(), row.record.epoch.0, row.record.to_bytes());
+    let name = row.record.name.as_str();
+    let epoch = row.record.epoch.0;
+    let record = row.record.to_bytes();
     let until = until.map(|until| until.0.cast_signed());
     run(c, sql, params![name, epoch, record, state, request, until, row.pending_share(), certificate]).map(|_| ())
 }
@@ -46,8 +48,9 @@ pub fn rows(c: &Connection, name: &KeyName) -> Result<Vec<EpochRow>, StoreError>
         "SELECT record, state, request, until, sealed_share, certificate FROM key_epoch WHERE name = ?1 ORDER BY epoch";
     all(c, sql, [name.as_str()], |row| {
         let damaged_row = || damaged(format!("table key_epoch: a row of {name}"));
-        let (record, state, until): (Vec<u8>, String, Option<i64>) =
-            (column(row, 0)?, column(row, 1)?, column(row, 3)?);
+        let record: Vec<u8> = column(row, 0)?;
+        let state: String = column(row, 1)?;
+        let until: Option<i64> = column(row, 3)?;
         let until = until.map(|until| UnixMillis(until.cast_unsigned()));
         let state = match state.as_str() {
             "prepared" => EpochState::Prepared {

@@ -47,7 +47,8 @@ pub struct IoState {
 impl IoState {
     /// Returns the current state without touching the disk.
     pub fn status(&self) -> IoStatus {
-        let (read, write) = (*self.read.lock(), *self.write.lock());
+        let read = *self.read.lock();
+        let write = *self.write.lock();
         let age = |wanted| write.filter(|(target, _)| *target == wanted).map(|(_, since)| since.elapsed());
         IoStatus {
             read: read.map(|since| since.elapsed()),

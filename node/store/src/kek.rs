@@ -74,7 +74,8 @@ fn version_row(row: &Row<'_>) -> Result<KekVersionRow, StoreError> {
 
 /// A state out of the columns (state, destroy_at).
 pub fn state(row: &Row<'_>, index: usize) -> Result<KekState, StoreError> {
-    let (text, at): (String, Option<i64>) = (column(row, index)?, column(row, index + 1)?);
+    let text: String = column(row, index)?;
+    let at: Option<i64> = column(row, index + 1)?;
     KekState::parse(&text, at.map(|at| UnixMillis(at.cast_unsigned())))
         .ok_or_else(|| damaged(format!("table kek_version: state `{text}`")))
 }

@@ -79,7 +79,8 @@ pub fn with_progress(
     if matches!(migrations, [(1, _), ..]) {
         return migrations.iter().try_for_each(|&(schema, script)| run(schema, script));
     }
-    let (started_at, steps) = (Instant::now(), migrations.len());
+    let started_at = Instant::now();
+    let steps = migrations.len();
     for (step, &(schema, script)) in (1_usize..).zip(migrations) {
         let report = move || {
             let seconds = started_at.elapsed().as_secs();
@@ -107,7 +108,8 @@ pub fn version(c: &Connection) -> Result<u32, StoreError> {
 
 /// Those of `scripts` that the file lacks, with their numbers.
 pub fn missing<'a>(c: &Connection, scripts: &[&'a str]) -> Result<Vec<(u32, &'a str)>, StoreError> {
-    let (version, known) = (version(c)? as usize, scripts.len());
+    let version = version(c)? as usize;
+    let known = scripts.len();
     if version > known {
         let what = format!("the file has schema {version} and this program knows up to {known}; run a newer program");
         return Err(StoreError::Unavailable { detail: what });

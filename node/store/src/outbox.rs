@@ -30,7 +30,9 @@ impl Outbox for SqliteStore {
         let sql = "SELECT leaf, slot, since, failing_since FROM sink WHERE name = ?1";
         first(&self.outbox(), sql, [name.as_str()], |row| {
             let failing_since = column::<Option<i64>>(row, 3)?.map(|since| UnixMillis(since.cast_unsigned()));
-            let (entry, slot, since) = (number(row, 0)?, column(row, 1)?, column(row, 2)?);
+            let entry = number(row, 0)?;
+            let slot = column(row, 1)?;
+            let since = column(row, 2)?;
             Ok(SinkRow { name: name.clone(), entry_index: entry, slot, since, failing_since })
         })
     }

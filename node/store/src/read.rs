@@ -141,7 +141,9 @@ pub fn log_size(c: &Connection) -> Result<u64, StoreError> {
 pub fn log_entries(c: &Connection, from: u64, limit: u32) -> Result<Vec<Vec<u8>>, StoreError> {
     let Ok(start) = i64::try_from(from) else { return Ok(Vec::new()) };
     let sql = "SELECT idx, leaf FROM log WHERE idx >= ?1 ORDER BY idx LIMIT ?2";
-    let (mut unpacker, mut entries, mut bytes) = (Unpacker::new(c), Vec::new(), 0);
+    let mut unpacker = Unpacker::new(c);
+    let mut entries = Vec::new();
+    let mut bytes = 0;
     scan(c, sql, params![start, limit], |row| {
         let expected = from + entries.len() as u64;
         if number(row, 0)? != expected {
@@ -187,10 +189,14 @@ fn request_row(c: &Connection, row: &Row<'_>) -> Result<RequestRow, StoreError> 
 
 /// An attempt out of the columns (attempt, statement, body, partial, certificate, abandoned).
 pub fn stored_attempt(c: &Connection, row: &Row<'_>) -> Result<StoredAttempt, StoreError> {
-    let (attempt, partial) = (Attempt(column(row, 0)?), column::<Option<Vec<u8>>>(row, 3)?);
+    let attempt = Attempt(column(row, 0)?);
+    let partial = column::<Option<Vec<u8>>>(row, 3)?;
     let mut unpacker = Unpacker::new(c);
     let mut value = |index| unpacker.optional(row, index);
-    let (message, vote_body, certificate, abandoned) = (value(1)?, value(2)?, value(4)?, value(5)?);
+    let message = value(1)?;
+    let vote_body = value(2)?;
+    let certificate = value(4)?;
+    let abandoned = value(5)?;
     let state = match (abandoned, partial, certificate, &message) {
         (Some(message), None, None, _) => AttemptState::Abandoned(message),
         (None, Some(partial), Some(certificate), Some(_)) => AttemptState::Released { partial, certificate },

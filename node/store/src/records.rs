@@ -157,7 +157,8 @@ impl<'a> LoggedEntries<'a> {
             entries.locate_intent(c, request)?;
             let mut unpacker = Unpacker::new(c);
             rewrite_request(c, request, |table, cell| {
-                let (value, mut sources) = (unpacker.unpack(cell.to_vec())?, entries.sources());
+                let value = unpacker.unpack(cell.to_vec())?;
+                let mut sources = entries.sources();
                 add_entries(&mut unpacker, request, &mut sources, codec::referenced_entries(cell)?)?;
                 sources.extend(boot_certificates(c, table, &value)?);
                 let packed = pack(c, request, &value, &sources)?;

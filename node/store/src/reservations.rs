@@ -75,8 +75,8 @@ fn reserve_in_bucket(
 
 /// Stores a reservation that another node has voted for.
 pub fn put_synced(c: &Connection, bucket: &BucketId, synced: &VotedReservation) -> Result<(), StoreError> {
-    let (totals, existing) =
-        (bucket_totals(c, bucket)?, claimant_reservations(c, bucket, &synced.claimant.exclusion_key)?);
+    let totals = bucket_totals(c, bucket)?;
+    let existing = claimant_reservations(c, bucket, &synced.claimant.exclusion_key)?;
     let voted = rules::merge_synced_reservation(&existing, synced);
     put(c, bucket, &voted.claimant, &voted)?;
     put_totals(c, bucket, totals.with_reservation(&existing, &voted))
@@ -215,14 +215,17 @@ fn range_beyond_max(
     size_classes: i64,
 ) -> Result<Option<RangeRow>, StoreError> {
     let horizon = horizon_ms(reservation.window_ms());
-    let (earliest_counted, horizon_end) = (counts_from(at, horizon), at.plus(horizon).0.cast_signed());
+    let earliest_counted = counts_from(at, horizon);
+    let horizon_end = at.plus(horizon).0.cast_signed();
     let sql = select_ranges!(
         "WHERE line = ?1 AND size = ?2 AND from_unit >= ?3 AND to_unit > ?4 AND last >= ?5 AND first < ?6
          AND once <> ?7 LIMIT 1"
     );
-    let (bucket, max) = (reservation.bucket().0.0, reservation.max());
+    let bucket = reservation.bucket().0.0;
+    let max = reservation.max();
     for (size, length_bound) in sizes(size_classes) {
-        let (from, to) = (max.saturating_sub(length_bound).to_be_bytes(), max.to_be_bytes());
+        let from = max.saturating_sub(length_bound).to_be_bytes();
+        let to = max.to_be_bytes();
         let bounds = params![bucket, size, from, to, earliest_counted, horizon_end, claimant.exclusion_key.0];
         if let Some(range) = first(c, sql, bounds, range)? {
             return Ok(Some(range));
@@ -246,7 +249,8 @@ fn overlapping_ranges(
     let sql = select_ranges!("WHERE line = ?1 AND size = ?2 AND from_unit >= ?3 AND from_unit < ?4 AND to_unit > ?5");
     let mut ranges = Vec::new();
     for interval in reservation.intervals() {
-        let (from, to) = (interval.from().to_be_bytes(), interval.to().to_be_bytes());
+        let from = interval.from().to_be_bytes();
+        let to = interval.to().to_be_bytes();
         for (size, length_bound) in sizes(size_classes) {
             let from_unit = interval.from().saturating_sub(length_bound).to_be_bytes();
             let found = all(c, sql, params![reservation.bucket().0.0, size, from_unit, to, from], range)?;
@@ -277,7 +281,8 @@ struct RangeRow {
 }
 
 fn range(row: &Row<'_>) -> Result<RangeRow, StoreError> {
-    let (from, to) = (u128::from_be_bytes(column(row, 3)?), u128::from_be_bytes(column(row, 4)?));
+    let from = u128::from_be_bytes(column(row, 3)?);
+    let to = u128::from_be_bytes(column(row, 4)?);
     Ok(RangeRow {
         claimant: claimant(row)?,
         nth: column(row, 2)?,

@@ -81,7 +81,9 @@ pub fn inherited_request(c: &Connection, (tenant, request): RequestRef<'_>) -> R
 pub fn synced_name(c: &Connection, key: &KeyName) -> Read<Vec<SyncedKeyName>> {
     let sql = "SELECT teller, record, certificate, intent FROM told_name WHERE name = ?1 ORDER BY teller";
     all(c, sql, [key.as_str()], |row| {
-        let (record, certificate, intent) = (column(row, 1)?, column(row, 2)?, column(row, 3)?);
+        let record = column(row, 1)?;
+        let certificate = column(row, 2)?;
+        let intent = column(row, 3)?;
         Ok(SyncedKeyName { name: key.clone(), sync_source: name(row, 0)?, record, certificate, intent })
     })
 }
@@ -140,7 +142,8 @@ impl StateSyncStore for SqliteStore {
     }
 
     fn list_buckets(&self, after: Option<BucketId>, limit: u32) -> Read<Vec<BucketRow>> {
-        let (c, after) = (self.reader(), after.map(|bucket| bucket.0.0.to_vec()).unwrap_or_default());
+        let c = self.reader();
+        let after = after.map(|bucket| bucket.0.0.to_vec()).unwrap_or_default();
         all(&c, "SELECT line, forgotten FROM line WHERE line > ?1 ORDER BY line LIMIT ?2", (after, limit), |row| {
             let bucket = BucketId(Digest(column(row, 0)?));
             Ok(BucketRow {

@@ -58,7 +58,8 @@ pub fn add_tenants(c: &Connection, request: &RequestId, mut tenants: Vec<Tenant>
 }
 
 pub fn put(c: &Connection, tombstone: &Tombstone) -> Result<(), StoreError> {
-    let (id, kind) = (&tombstone.reserved_id, kind_id(c, tombstone)?);
+    let id = &tombstone.reserved_id;
+    let kind = kind_id(c, tombstone)?;
     let [first_entry, result_entry] = [tombstone.first_entry, tombstone.result_entry].map(|e| e.map(u64::cast_signed));
     let values = params![id.request.0, kind, id.intent_digest.0, id.at.0.cast_signed(), first_entry, result_entry];
     let sql = if get(c, (&id.tenant, &id.request))?.is_some() {
@@ -74,7 +75,8 @@ pub fn put(c: &Connection, tombstone: &Tombstone) -> Result<(), StoreError> {
 
 fn kind_id(c: &Connection, Tombstone { reserved_id: id, outcome, inherited, .. }: &Tombstone) -> Read<i64> {
     let refused = if let TombstoneOutcome::Refused(code) = outcome { code.as_str() } else { "" };
-    let (action, completed) = (id.action.number(), *outcome == TombstoneOutcome::Completed);
+    let action = id.action.number();
+    let completed = *outcome == TombstoneOutcome::Completed;
     let values =
         params![id.tenant.as_str(), id.client.as_str(), id.key.as_str(), action, completed, refused, inherited];
     let sql = "INSERT INTO tombstone_kind (tenant, client, key, action, completed, refused, inherited)

@@ -17,7 +17,8 @@ pub fn put(c: &Connection, hashes: &[TreeHash]) -> Result<(), StoreError> {
 impl TreeHashes for SqliteStore {
     fn tree_hashes(&self, level: u32, indexes: Range<u64>) -> Result<Option<Vec<Digest>>, StoreError> {
         let sql = "SELECT hash FROM tree_hash WHERE level = ?1 AND idx >= ?2 AND idx < ?3 ORDER BY idx";
-        let (start, end) = (indexes.start.cast_signed(), indexes.end.cast_signed());
+        let start = indexes.start.cast_signed();
+        let end = indexes.end.cast_signed();
         let hashes = all(&self.reader(), sql, params![level, start, end], |row| column(row, 0).map(Digest))?;
         Ok((hashes.len() == indexes.count()).then_some(hashes))
     }

@@ -133,7 +133,9 @@ impl Writer {
         let wal_thread = WalCheckpointThread::start(checkpointer.clone()).map_err(spawn_error)?;
         let handle = Mutex::new(WriteHandle { wal_thread, connection, role });
         let shared = Arc::new(Shared { handle, read_cache: ReadCache::default(), last_entry: Mutex::default() });
-        let (queue, io, files) = (Queue::new(), Arc::<IoState>::default(), StoreFiles::new(path)?);
+        let queue = Queue::new();
+        let io = Arc::<IoState>::default();
+        let files = StoreFiles::new(path)?;
         let worker = Worker { queue: queue.clone(), shared: shared.clone(), checkpointer, io: io.clone(), files };
         let thread =
             std::thread::Builder::new().name("tally-store".into()).spawn(move || worker.run()).map_err(spawn_error)?;

@@ -127,7 +127,8 @@ pub fn read_any(
     what: &'static str,
     warnings: &Warnings,
 ) -> Result<String, BundleError> {
-    let (edition, text) = (warnings.edition(), given.get_ref());
+    let edition = warnings.edition();
+    let text = given.get_ref();
     match address_in(edition, text) {
         Some(address) if !text.starts_with("0x") => Ok(address),
         None if !text.starts_with("0x") && confusable_character(text).is_none() => {

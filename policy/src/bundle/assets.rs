@@ -67,7 +67,8 @@ impl Assets {
             if let Some(network) =
                 ExactNetwork::parse(row.chain.get_ref()).filter(|network| network.chain() != row.chain.get_ref())
             {
-                let (given, canonical) = (network.name().into(), network.chain().into());
+                let given = network.name().into();
+                let canonical = network.chain().into();
                 return Err(source.error(
                     &row.chain,
                     Problem::NonCanonical { what: phrase!("literal.chain", "chain"), given, written: canonical },

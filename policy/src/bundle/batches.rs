@@ -90,7 +90,8 @@ impl BatchContracts {
     /// Reads content as a batch. Returns `None` if it is none, or if the bundle lists neither its outermost contract
     /// nor the Safe that it is for.
     pub(crate) fn read<'a>(&self, facts: &'a Facts) -> Option<BatchReading<'a>> {
-        let (batch, chain) = (facts.batch()?, facts.chain());
+        let batch = facts.batch()?;
+        let chain = facts.chain();
         let (to, is_listed_safe) = match facts {
             Facts::TypedData(typed) => (&typed.contract, self.kind(chain, &typed.contract) == Some(BatchKind::Safe)),
             Facts::Opaque(opaque) => (&opaque.to, false),
@@ -110,7 +111,8 @@ impl BatchContracts {
 
     /// Names the first contract that the bundle would have to list, for content that is otherwise a valid batch.
     pub(crate) fn unlisted(&self, facts: &Facts) -> Option<String> {
-        let (batch, chain) = (facts.batch().filter(|batch| batch.calls.is_ok())?, facts.chain());
+        let batch = facts.batch().filter(|batch| batch.calls.is_ok())?;
+        let chain = facts.chain();
         let BatchContract { kind, address } = batch.contracts.iter().find(|contract| !self.has(chain, contract))?;
         Some(format!(
             "its payments are decoded only if contracts.toml has a [[batch]] entry of kind `{}` for {address} on {chain}",

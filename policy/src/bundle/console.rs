@@ -102,7 +102,8 @@ impl Console {
         if warnings.edition() < Edition::Two {
             return Err(BundleError::in_file(CONSOLE, Problem::NeedsEditionTwo { what: "this file" }));
         }
-        let (rows, source) = (parse::toml::<ConsoleToml>(CONSOLE, text)?, Source { file: CONSOLE, text });
+        let rows = parse::toml::<ConsoleToml>(CONSOLE, text)?;
+        let source = Source { file: CONSOLE, text };
         let id = source.value(&rows.rp_id, "rp_id", "a domain in lower case, such as tally.example", domain)?;
         let declared_urls = pages(&source, &rows, &id, holders.roster, warnings)?;
         let pages_needed = rows.pages_needed.as_ref().map_or(1, |needed| *needed.get_ref());

@@ -56,7 +56,8 @@ pub(super) fn load(files: &Files, signed: Option<Header>, purpose: LoadFor) -> R
     admins.check_keys().and(groups.check_keys())?;
     let vocabulary =
         Vocabulary::new(&contracts, &providers, edition).map_err(|p| BundleError::in_file(CONTRACTS, p))?;
-    let (routes, recipients) = (routes::load(files, &warnings)?, recipients::load(files, edition)?);
+    let routes = routes::load(files, &warnings)?;
+    let recipients = recipients::load(files, edition)?;
     let definitions = limits::Definitions {
         roster: &roster,
         lists: &lists,

@@ -102,7 +102,9 @@ impl Contracts {
             let problem = Problem::TooLarge { what: "the number of contracts", limit: CONTRACTS_MAX };
             return Err(source.error(&first_excess.name, problem));
         }
-        let (mut contracts, mut names, mut functions) = (BTreeMap::new(), BTreeSet::new(), 0);
+        let mut contracts = BTreeMap::new();
+        let mut names = BTreeSet::new();
+        let mut functions = 0;
         for row in &rows.contract {
             let (location, contract) = read(&source, row, abis, assets, warnings)?;
             functions += contract.abi.functions().count();
@@ -192,7 +194,8 @@ impl Contracts {
         let mut text = String::new();
         for contract in self.with_abi.values() {
             for function in contract.abi.functions() {
-                let (action, args) = (action(&contract.name, function), record_schema(&function.args));
+                let action = action(&contract.name, function);
+                let args = record_schema(&function.args);
                 // Writing to a string does not fail.
                 let _ = write!(
                     text,
@@ -253,7 +256,8 @@ fn argument_type_at<'a>(fields: &'a [(String, ArgType)], path: &[&str]) -> Optio
 fn argument<'a>(abi: &'a mut Abi, path: &str) -> Option<&'a mut ArgType> {
     let (unique_name, path) = path.split_once('.')?;
     let function = abi.0.values_mut().flatten().find(|function| function.unique_name == unique_name)?;
-    let (mut fields, mut names) = (&mut function.args, path.split('.').peekable());
+    let mut fields = &mut function.args;
+    let mut names = path.split('.').peekable();
     loop {
         let name = names.next()?;
         let (_, kind) = fields.iter_mut().find(|(field, _)| field == name)?;

@@ -114,7 +114,8 @@ impl ListFile<'_> {
         }
         let allow_tables = self.warnings.edition() >= Edition::Two;
         let data_start = if allow_tables { after_headings(self.text) } else { 0 };
-        let (mut entries, mut next) = (BTreeSet::new(), 0);
+        let mut entries = BTreeSet::new();
+        let mut next = 0;
         for line in self.text.split_inclusive('\n') {
             let start = next;
             next += line.len();

@@ -77,7 +77,8 @@ impl Networks {
         if warnings.edition() < Edition::Two {
             return Err(BundleError::in_file(file, Problem::NeedsEditionTwo { what: "this file" }));
         }
-        let (source, rows) = (Source { file, text }, parse::toml::<NetworksToml>(file, text)?.key);
+        let source = Source { file, text };
+        let rows = parse::toml::<NetworksToml>(file, text)?.key;
         let key_names = key_names.with_names(rows.iter().map(|row| row.name.get_ref().as_str()));
         let mut keys = BTreeMap::new();
         for row in &rows {
@@ -165,7 +166,8 @@ fn key(source: &Source<'_>, row: &KeyToml) -> Result<KeyNetwork, BundleError> {
         let each = all.iter().map(|one| source.value(one, "Solana address", "32 bytes in Base58", solana_address));
         each.collect::<Result<_, _>>()
     };
-    let (sponsors, program_owners) = (addresses(&row.sponsors)?, addresses(&row.program_owners)?);
+    let sponsors = addresses(&row.sponsors)?;
+    let program_owners = addresses(&row.program_owners)?;
     let rent_per_byte = row.rent_per_byte.as_ref().map(|rent| *rent.get_ref());
     Ok(KeyNetwork {
         chain,

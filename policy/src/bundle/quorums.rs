@@ -47,7 +47,8 @@ pub(crate) fn parse(text: &str, groups: &Groups) -> Result<Vec<Quorum>, Problem>
             known: "approver groups are defined in groups.toml",
         })?;
         if members.len() < quorum.needed {
-            let (needed, members) = (quorum.needed, members.len());
+            let needed = quorum.needed;
+            let members = members.len();
             return Err(Problem::GroupTooSmall { group: group.clone(), needed, persons: members });
         }
     }
@@ -103,7 +104,9 @@ fn assign_slot<'a>(
 
 fn quorum(part: &str) -> Option<Quorum> {
     let mut words = part.split_ascii_whitespace();
-    let (number, of, group) = (words.next()?, words.next()?, words.next()?);
+    let number = words.next()?;
+    let of = words.next()?;
+    let group = words.next()?;
     let plain = number.bytes().all(|b| b.is_ascii_digit()) && !number.starts_with('0');
     let needed = number.parse().ok().filter(|_| plain && of == "of" && words.next().is_none())?;
     Some(Quorum { group: valid_name(group)?, needed })

@@ -119,7 +119,8 @@ fn read(source: &Source<'_>, row: &RecipientToml) -> Result<Recipient, BundleErr
         })?;
     let exponent = *row.rsa_exponent.get_ref();
     if exponent < EXPONENT_MIN || exponent.is_multiple_of(2) {
-        let (given, want) = (exponent.to_string(), "an odd number from 65537");
+        let given = exponent.to_string();
+        let want = "an odd number from 65537";
         return Err(source.error(&row.rsa_exponent, Problem::Value { what: "RSA exponent", given, want }));
     }
     let exponent = without_leading_zeros(&exponent.to_be_bytes());

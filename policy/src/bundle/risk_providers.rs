@@ -94,7 +94,8 @@ pub(crate) fn load(
     if warnings.edition() < Edition::Two {
         return Err(BundleError::in_file(file, Problem::NeedsEditionTwo { what: "this file" }));
     }
-    let (rows, file) = (parse::toml::<ProvidersToml>(file, text)?.source, Source { file, text });
+    let rows = parse::toml::<ProvidersToml>(file, text)?.source;
+    let file = Source { file, text };
     if let Some(row) = rows.get(RISK_PROVIDERS_MAX) {
         return Err(file
             .error(&row.name, Problem::TooLarge { what: "the number of risk providers", limit: RISK_PROVIDERS_MAX }));
@@ -143,7 +144,8 @@ fn source(file: &Source<'_>, row: &ProviderToml, roster_keys: &BTreeSet<String>)
         }
         keys.insert(key.to_string(), key);
     }
-    let (models, verdicts) = (names(file, row.models.get_ref(), "model")?, names(file, &row.verdicts, "verdict")?);
+    let models = names(file, row.models.get_ref(), "model")?;
+    let verdicts = names(file, &row.verdicts, "verdict")?;
     Ok(RiskProvider { keys, models, max_score: row.max_score, verdicts })
 }
 

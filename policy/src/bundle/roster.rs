@@ -181,7 +181,8 @@ impl Reader<'_> {
     fn tolerance(&self, row: Option<&Spanned<VotingToml>>, nodes: &[RosterNode]) -> Result<Tolerance, BundleError> {
         let signers = nodes.iter().filter(|n| n.role == NodeRole::Signer).count();
         let Some(row) = row else { return Ok(Tolerance::default_for(signers, nodes.len())) };
-        let (faulty, restored) = (*row.get_ref().faulty.get_ref(), *row.get_ref().restored.get_ref());
+        let faulty = *row.get_ref().faulty.get_ref();
+        let restored = *row.get_ref().restored.get_ref();
         let tolerance = Tolerance { faulty, restored };
         if Quorum::new(nodes.iter().map(|n| n.name.clone()).collect(), tolerance).spare_voters().is_some() {
             return Ok(tolerance);

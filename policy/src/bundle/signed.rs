@@ -198,7 +198,8 @@ impl SignedBundle {
 
     /// Loads the bundle as if its lists were empty, but with its true digests.
     pub(crate) fn load_without_lists(&self) -> Result<Bundle, BundleVerifyError> {
-        let (digest, mut files) = (self.digest(), self.files()?);
+        let digest = self.digest();
+        let mut files = self.files()?;
         let files_digest = files_digest(&files);
         for (_, list) in files.iter_mut().filter(|(path, _)| super::lists::name_from_path(path).is_some()) {
             *list = Vec::new();
@@ -319,7 +320,8 @@ fn check_admin_signatures(signed: &SignedBundle, admins: &Admins) -> Result<(), 
 }
 
 fn check_successor(header: &Header, digest: Digest, previous: &Bundle) -> Result<(), BundleVerifyError> {
-    let (version, before) = (header.version, previous.version());
+    let version = header.version;
+    let before = previous.version();
     if header.cluster != previous.header().cluster {
         return Err(BundleVerifyError::OtherCluster {
             expected: previous.header().cluster.clone(),

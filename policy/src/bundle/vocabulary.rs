@@ -103,7 +103,8 @@ impl Vocabulary {
                 action.replace(NOW, &(records.collect::<String>() + NOW))
             };
             let extended = |actions: &str| actions.split_inclusive(NOW).map(with_attestations).collect::<String>();
-            let (signing, calls) = (extended(signing), extended(&contracts.schema()));
+            let signing = extended(signing);
+            let calls = extended(&contracts.schema());
             format!("{signing}{FIRST_NON_SIGNING_ACTION}{others}{calls}")
         };
         let read = |text: &str| parse_schema(text, edition).ok_or(internal("schema"));

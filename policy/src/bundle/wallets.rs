@@ -173,7 +173,8 @@ impl KeyPaths {
             );
         }
         if let Some(index) = row.max_index.as_ref().filter(|index| *index.get_ref() > INDEX_MAX) {
-            let (given, want) = (index.get_ref().to_string(), "a number below 2^31");
+            let given = index.get_ref().to_string();
+            let want = "a number below 2^31";
             return Err(source.error(index, Problem::Value { what: "`max_index`", given, want }));
         }
         let index_max = row.max_index.as_ref().map_or(defaults.index_max, |index| *index.get_ref());
@@ -250,7 +251,8 @@ impl fmt::Display for KeyPaths {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let list = |all: &BTreeSet<Pattern>| all.iter().map(Pattern::to_string).collect::<Vec<_>>().join(", ");
         let defaults = if self.is_declared { "" } else { "not declared: " };
-        let (treasury, deposits) = (list(&self.treasury), list(&self.deposits));
+        let treasury = list(&self.treasury);
+        let deposits = list(&self.deposits);
         write!(f, "{defaults}treasury [{treasury}], deposits [{deposits}], max_index {}", self.index_max)
     }
 }

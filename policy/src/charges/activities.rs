@@ -35,7 +35,8 @@ pub(super) enum Outflow<'a> {
 }
 
 pub(super) fn activities<'a>(bundle: &'a Bundle, request: &DecisionRequest<'a>) -> Vec<Activity<'a>> {
-    let (key, one) = (request.key.as_str(), |action, outflow| vec![Activity { action, outflow }]);
+    let key = request.key.as_str();
+    let one = |action, outflow| vec![Activity { action, outflow }];
     if let PolicyAction::Sign(facts) = request.action
         && let Some(batch) = from_batch(bundle, key, facts)
     {
@@ -84,7 +85,8 @@ pub(super) fn activities<'a>(bundle: &'a Bundle, request: &DecisionRequest<'a>) 
 /// Returns the activities of an opaque transaction. The value that a contract call moves is unknown even if its
 /// arguments are decoded. The native coin sent with the call is known.
 fn from_opaque<'a>(bundle: &'a Bundle, opaque: &'a OpaqueFacts) -> Vec<Activity<'a>> {
-    let (to, unknown) = (&opaque.to, Outflow::Unknown { to: &opaque.to });
+    let to = &opaque.to;
+    let unknown = Outflow::Unknown { to: &opaque.to };
     let fee = fee_activity(bundle, FEE, &opaque.chain, opaque.fee_max);
     let Some(Ok(call)) = bundle.contracts.decode_call(opaque) else {
         return vec![Activity { action: "sign_opaque", outflow: unknown }, fee];
@@ -138,7 +140,8 @@ fn fee_activity<'a>(bundle: &'a Bundle, action: &'static str, chain: &str, fee: 
 }
 
 fn typed_data<'a>(bundle: &'a Bundle, key: &str, typed: &'a TypedDataFacts) -> Vec<Activity<'a>> {
-    let (action, contract) = ("sign_typed_data", typed.contract.as_str());
+    let action = "sign_typed_data";
+    let contract = typed.contract.as_str();
     let is_token = || bundle.assets.find(&typed.chain, &AssetRef::Contract(contract.into())).is_some();
     match typed.authorization.as_deref() {
         Some(Authorization::Transfer { movement, .. }) => {
@@ -198,7 +201,8 @@ fn asset_activity<'a>(
 }
 
 fn transfers(payment: &PaymentFacts) -> Vec<Activity<'_>> {
-    let (symbol, decimals) = (payment.currency.code(), payment.currency.decimals());
+    let symbol = payment.currency.code();
+    let decimals = payment.currency.decimals();
     let transfers = payment.blocks.iter().flat_map(|block| &block.transfers);
     let outflow = transfers.map(|t| Outflow::Asset { symbol, decimals, amount: t.amount, to: t.creditor.as_str() });
     outflow.map(|outflow| Activity { action: "sign_payment", outflow }).collect()

@@ -36,8 +36,8 @@ impl Evaluator<'_> {
     pub(super) fn typed_data(&self, typed: &TypedDataFacts) -> Decision {
         if let Some(Authorization::Transfer { movement, .. }) = typed.authorization.as_deref() {
             let transfers = Transfers::of_authorization(self.bundle, self.key, &typed.chain, movement);
-            let (exact, no_fee) =
-                (ExactFields::for_authorization(&transfers), RestrictedExpression::new_decimal("0.0"));
+            let exact = ExactFields::for_authorization(&transfers);
+            let no_fee = RestrictedExpression::new_decimal("0.0");
             let decide = |(action, one)| self.movement_with_fee(action, &typed.chain, Ok(no_fee.clone()), one, &exact);
             let decision = pending::combine(transfers.decided().map(decide));
             return decision.unwrap_or_else(|| deny_with_error("the authorization moves nothing".into()));

@@ -43,7 +43,9 @@ impl<'a> ExactFields<'a> {
             SpendTerms::Bitcoin { inputs, lock_time, .. } => (inputs.len(), *lock_time),
             SpendTerms::Solana { .. } | SpendTerms::Tron { .. } => (0, 0),
         };
-        let (fee_rate, memo, durable) = (spend.fee_rate, spend.memos.join("\n"), spend.nonce().is_some());
+        let fee_rate = spend.fee_rate;
+        let memo = spend.memos.join("\n");
+        let durable = spend.nonce().is_some();
         Self { fee_rate, inputs, lock_time, memo, durable, ..Self::new(transfers, |one| one.amount) }
     }
 
@@ -53,7 +55,9 @@ impl<'a> ExactFields<'a> {
             let total = totals.entry((one.flow, one.asset.contract())).or_default();
             *total = total.saturating_add(amount(one));
         }
-        let (fee, rent, payees) = (transfers.fee, transfers.rent, transfers.decided().count());
+        let fee = transfers.fee;
+        let rent = transfers.rent;
+        let payees = transfers.decided().count();
         Self { totals, fee, rent, payees, ..Self::default() }
     }
 

@@ -40,7 +40,8 @@ impl Evaluator<'_> {
         &'t self,
         transfers: &'t Transfers<'t>,
     ) -> impl Iterator<Item = (usize, &'static str, &'t Transfer<'t>)> {
-        let (evaluator, mut seen): (&'t Evaluator<'t>, _) = (self, BTreeSet::new());
+        let evaluator: &'t Evaluator<'t> = self;
+        let mut seen = BTreeSet::new();
         let numbered = transfers.decided().zip(1..).map(|((action, one), number)| (number, action, one));
         numbered.filter(move |(_, _, one)| evaluator.class(transfers.chain, one).is_none_or(|class| seen.insert(class)))
     }

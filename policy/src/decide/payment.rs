@@ -21,7 +21,8 @@ const COMBINATIONS_MAX: usize = 16;
 impl Evaluator<'_> {
     /// Each transfer is decided alone, and all must be permitted.
     pub(super) fn payment(&self, payment: &PaymentFacts) -> Decision {
-        let (count, mut cache) = (payment.count(), BTreeMap::new());
+        let count = payment.count();
+        let mut cache = BTreeMap::new();
         let mut decide = |record| {
             let class = TransferRecord::class(&record, self.bundle, payment);
             let evaluate = || match record.fields(self.bundle, payment, count) {
@@ -49,13 +50,15 @@ impl Evaluator<'_> {
         let services = once(&transfer.terms.service).chain(&transfer.terms.other_services);
         if let Some(limit) = self.bundle.limits.iter().find(|limit| self.is_ambiguous(limit, payment, &creditors)) {
             let advice = transfer.creditor.naming_hint().unwrap_or("use the same identifier as the policy");
-            let (id, account) = (&limit.id, &transfer.creditor);
+            let id = &limit.id;
+            let account = &transfer.creditor;
             return deny_with_error(format!(
                 "limit `{id}` depends on the account, and `{account}` may have another identifier: {advice}"
             ));
         }
         let accounts = &self.bundle.accounts;
-        let (debtors, creditors) = (accounts.identifiers(&block.debtor), accounts.identifiers(&transfer.creditor));
+        let debtors = accounts.identifiers(&block.debtor);
+        let creditors = accounts.identifiers(&transfer.creditor);
         let records = services.flat_map(|service| {
             let pairs = debtors.iter().flat_map(|debtor| creditors.iter().map(move |creditor| (*debtor, *creditor)));
             pairs.map(move |(debtor, creditor)| TransferRecord {

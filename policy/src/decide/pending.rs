@@ -52,7 +52,8 @@ fn deny_validity(permits: &[&Rule]) -> Decision {
 /// is denied, the request is denied. Otherwise the request is pending while any part lacks approvals. Otherwise it is
 /// permitted, by the rules of all parts, each named once. `None` if there are no parts.
 pub(super) fn combine(decisions: impl Iterator<Item = Decision>) -> Option<Decision> {
-    let (mut rules, mut needs) = (Vec::<String>::new(), Vec::<ApprovalRequirement>::new());
+    let mut rules = Vec::<String>::new();
+    let mut needs = Vec::<ApprovalRequirement>::new();
     for decision in decisions {
         match decision {
             Decision::Permit { rule } if rules.contains(&rule) => {}

@@ -42,7 +42,8 @@ impl Evaluator<'_> {
         if matches!(facts, Facts::Trial(_)) {
             return Ok(());
         }
-        let (key, requested) = (self.key, facts.chain());
+        let key = self.key;
+        let requested = facts.chain();
         let network = network_in(self.bundle.edition(), requested).filter(|network| network.chain() == requested);
         let key_chain = match (self.bundle.networks.get(key), network) {
             (Some(key_chain), _) => key_chain.chain.as_str(),
@@ -153,7 +154,8 @@ impl Evaluator<'_> {
     }
 
     fn check_payee(&self, chain: &str, payout: &Payout, one: &Transfer<'_>) -> Result<(), Box<Denial>> {
-        let (to, asset) = (&payout.to, self.bundle.assets.find(chain, &payout.asset));
+        let to = &payout.to;
+        let asset = self.bundle.assets.find(chain, &payout.asset);
         let any_list_vouches = self.bundle.edition() < Edition::Four;
         let is_listed = || {
             let entry = ListEntry::Address(to.clone());

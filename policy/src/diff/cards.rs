@@ -27,7 +27,9 @@ fn compare<N: Ord + Display, T: PartialEq + Display>(
     destination: impl Fn(&T) -> Text,
 ) -> Vec<Change> {
     let change = |name: &N| {
-        let (kind, before, after) = (table.kind, old.get(name), new.get(name));
+        let kind = table.kind;
+        let before = old.get(name);
+        let after = new.get(name);
         let (direction, description) = match (before, after) {
             _ if before == after => return None,
             (_, None) => (Direction::Restrictive, coded!("change.destination_removed", "a {kind} is removed")),

@@ -69,7 +69,8 @@ fn client_changes(
                 .may_restrict(true),
         );
     }
-    let (before, after) = (set(&old_client.tls_spki_sha256), set(tls_spki_sha256));
+    let before = set(&old_client.tls_spki_sha256);
+    let after = set(tls_spki_sha256);
     // Removing a TLS key may remove the client's ability to freeze or veto, because its other keys may be offline.
     let tls_key_removal = |key: &&String| {
         change(Restrictive, coded!("client.tls_removed", "TLS key {key} is removed"))
@@ -80,7 +81,8 @@ fn client_changes(
     all.extend(
         (&after - &before).iter().map(|key| change(Permissive, coded!("client.tls_added", "TLS key {key} is added"))),
     );
-    let (before, after) = (set(&old_client.groups), set(groups));
+    let before = set(&old_client.groups);
+    let after = set(groups);
     let group_use = |group| SetName::Group(group).use_for_change(old, new, edition);
     let revoked = |group| rights.affected_by_membership(id, SetName::Group(group), old, new);
     for group in &before - &after {

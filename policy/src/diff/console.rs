@@ -17,7 +17,8 @@ const STILL_SIGNS: Phrase = phrase!(
 );
 
 pub(super) fn changes(active: &Bundle, next: &Bundle, rights: &ProtectiveRights<'_>) -> Vec<Change> {
-    let (old, new) = (active.console(), next.console());
+    let old = active.console();
+    let new = next.console();
     let change = |direction, item: &str, description: Text| Change::new(direction, CONSOLE, item, description);
     let edition = active.edition();
     let mut all = Vec::new();
@@ -34,7 +35,8 @@ pub(super) fn changes(active: &Bundle, next: &Bundle, rights: &ProtectiveRights<
                 ),
             ));
         }
-        let (before, after) = (old.relying_party.consoles_needed, new.relying_party.consoles_needed);
+        let before = old.relying_party.consoles_needed;
+        let after = new.relying_party.consoles_needed;
         if before != after {
             let direction = if after > before { Restrictive } else { Permissive };
             all.push(

@@ -21,7 +21,8 @@ pub(super) fn changes(old: &Bundle, new: &Bundle, edition: Edition, rights: &Pro
             Change::new(direction, &format!("lists/{name}.txt"), name, description)
                 .revoking(rights.affected_through(list, old, new))
         };
-        let (added, removed) = (difference(name, new, old), difference(name, old, new));
+        let added = difference(name, new, old);
+        let removed = difference(name, old, new);
         if !added.is_empty() {
             let may_deny = matches!(list.used_by(new.rules.list(), edition), NameUse::Deny | NameUse::Mixed);
             all.push(change(NameUse::Deny, new, &added, ADDED).made_by(Step::AddEntries).may_restrict(may_deny));

@@ -29,7 +29,8 @@ pub(super) fn approvers(old: &Bundle, new: &Bundle, rights: &ProtectiveRights<'_
     }
     let names: BTreeSet<_> = old.groups.sizes().into_keys().chain(new.groups.sizes().into_keys()).collect();
     for name in &names {
-        let (before, after) = (old.groups.group(name), new.groups.group(name));
+        let before = old.groups.group(name);
+        let after = new.groups.group(name);
         match (before, after) {
             (Some(members), None) => {
                 let removal =
@@ -59,7 +60,8 @@ pub(super) fn approvers(old: &Bundle, new: &Bundle, rights: &ProtectiveRights<'_
             let requirement = change(direction, name, description).made_by(Step::Field(GROUP, "passkeys"));
             all.push(requirement.revoking_from_users(revoked));
         }
-        let (joined, left) = (after - before, before - after);
+        let joined = after - before;
+        let left = before - after;
         if !left.is_empty() {
             let description =
                 coded!("group.left", "removed from the approver group: {names}", names = join_names(left.iter()));
@@ -142,7 +144,8 @@ fn approver(
 /// Changes to the admins, and to the number who must sign the next bundle.
 pub(super) fn admins(old: &Admins, new: &Admins) -> Vec<Change> {
     let change = |direction, item: &str, description: Text| Change::new(direction, ROSTER, item, description);
-    let (before, after) = (old.keys_by_name(), new.keys_by_name());
+    let before = old.keys_by_name();
+    let after = new.keys_by_name();
     // If too few admins remain, they can sign nothing unless the required number is lowered.
     let enough_admins_remain = old.needed().is_some_and(|needed| after.len() >= needed);
     let mut all = Vec::new();

@@ -10,7 +10,8 @@ use tally_domain::{ClientId, Edition, Text, coded};
 use Direction::{Permissive, Restrictive};
 
 pub(super) fn changes(old: &Bundle, new: &Bundle, edition: Edition, rights: &ProtectiveRights<'_>) -> Vec<Change> {
-    let (before, after) = (old.rules.list(), new.rules.list());
+    let before = old.rules.list();
+    let after = new.rules.list();
     let find = |rules: &'_ [Rule], id: &str| rules.iter().position(|r| r.id == id);
     let removed = before.iter().filter(|rule| find(after, &rule.id).is_none());
     let mut all: Vec<_> = removed.map(|rule| removal_change(rule, new, edition, rights)).collect();
@@ -42,7 +43,8 @@ pub(super) fn changes(old: &Bundle, new: &Bundle, edition: Edition, rights: &Pro
 }
 
 fn approval_window(old: &Rule, new: &Rule) -> Option<Change> {
-    let (before, after) = (old.approval_window_ms, new.approval_window_ms);
+    let before = old.approval_window_ms;
+    let after = new.approval_window_ms;
     (before != after && !old.approvals.is_empty() && !new.approvals.is_empty()).then(|| {
         let direction = if after < before { Restrictive } else { Permissive };
         let description = coded!(

@@ -96,7 +96,8 @@ impl PartialRequest<'_> {
     fn expression(&self, expression: &Value) -> Holds {
         let Some((operator, operands)) = operation(expression) else { return Maybe };
         let part = |side: &str| operands.get(side).unwrap_or(&Value::Null);
-        let (left, right) = (part("left"), part("right"));
+        let left = part("left");
+        let right = part("right");
         let holds = |part: &Value| (self.expression(part), can_fail(part, self.edition));
         match operator {
             "Value" => operands.as_bool().map_or(Maybe, from_bool),

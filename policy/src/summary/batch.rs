@@ -16,7 +16,8 @@ pub(super) fn batch(
     calls: &[TransactionFacts],
 ) -> String {
     let transfers = Transfers::of_calls(bundle, key.as_str(), calls);
-    let (chain, count) = (transfers.chain, transfers.list.len());
+    let chain = transfers.chain;
+    let count = transfers.list.len();
     let allowances: Vec<_> = calls.iter().flat_map(|call| &call.allowances).collect();
     let counted = |count: usize, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
     let granted = (!allowances.is_empty()).then(|| format!(" and {}", counted(allowances.len(), "allowance")));

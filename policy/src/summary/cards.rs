@@ -8,7 +8,8 @@ use tally_domain::token::{ExportFacts, ForwardFacts};
 /// Completes the sentence "client NAME asks to".
 pub(super) fn forward(bundle: &Bundle, domain: &KeyName, facts: &ForwardFacts<'_>) -> String {
     let amount = facts.amount.map_or_else(|| "no amount".to_owned(), |amount| format!("amount {amount}"));
-    let (token, name) = (facts.token, facts.route);
+    let token = facts.token;
+    let name = facts.route;
     let route = match bundle.route(name) {
         Some(route) => format!("route {name} to {}\nroute digest {}", route.url(), route.digest()),
         None => format!("route {name}, which the policy does not define"),

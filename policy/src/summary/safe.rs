@@ -17,7 +17,8 @@ pub(super) fn transaction(
 ) -> String {
     let mut text = String::new();
     if !safe.multisend_address.is_empty() {
-        let (count, batch_contract) = (safe.calls.len(), sanitize(&safe.multisend_address));
+        let count = safe.calls.len();
+        let batch_contract = sanitize(&safe.multisend_address);
         // Writing to a string does not fail.
         let _ = write!(text, "; a batch of {count}, by delegatecall to Safe's own MultiSend {batch_contract}");
     }

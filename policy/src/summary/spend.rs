@@ -15,7 +15,8 @@ use tally_domain::{Edition, KeyName};
 const LOCKTIME_THRESHOLD: u32 = 500_000_000;
 
 pub(super) fn spend(bundle: &Bundle, layout: Layout, key: &KeyName, spend: &SpendFacts) -> String {
-    let (transfers, words) = (Transfers::of_spend(bundle, key.as_str(), spend), wording(bundle));
+    let transfers = Transfers::of_spend(bundle, key.as_str(), spend);
+    let words = wording(bundle);
     let headline = match (transfers.decided().count(), spend.method_without_payee()) {
         (0, CANCEL_NONCE) => format!("cancels {} its nonce, and pays nobody", words.other_transaction),
         (0, _) => "pays nobody".into(),
@@ -42,11 +43,14 @@ pub(super) fn spend(bundle: &Bundle, layout: Layout, key: &KeyName, spend: &Spen
 /// The fee, and what else is specific to the chain.
 fn terms(bundle: &Bundle, spend: &SpendFacts, transfers: &Transfers<'_>) -> Vec<String> {
     let coins = |amount: Amount| amount_text(bundle, transfers.chain, &AssetRef::Native, amount);
-    let (fee, words, mut parts) = (coins(transfers.fee), wording(bundle), Vec::new());
+    let fee = coins(transfers.fee);
+    let words = wording(bundle);
+    let mut parts = Vec::new();
     match &spend.terms {
         SpendTerms::Bitcoin { inputs, lock_time, .. } => {
             let paid = transfers.coins(|flow| matches!(flow, Flow::Payout | Flow::Funding));
-            let (total, count) = (coins(paid.saturating_add(transfers.fee)), inputs.len());
+            let total = coins(paid.saturating_add(transfers.fee));
+            let count = inputs.len();
             let plural = if count == 1 { "" } else { "s" };
             parts.push(format!("{total} {}, from {count} {}{plural}", words.total_spent, words.input));
             parts.push(format!("fee {fee}, {} sat/vB", spend.fee_rate));
@@ -101,6 +105,8 @@ fn payment(bundle: &Bundle, chain: &str, one: &Transfer<'_>) -> String {
         Payee::TokenAccount => "the token account ",
     };
     let method_note = if *method == TRANSFER { String::new() } else { format!(" ({method})") };
-    let (amount, name, own) = (moved(bundle, chain, one), payee_suffix(bundle, to), own_address_suffix(one));
+    let amount = moved(bundle, chain, one);
+    let name = payee_suffix(bundle, to);
+    let own = own_address_suffix(one);
     format!("{amount} to {payee_kind}{to}{name}{own}{method_note}")
 }

@@ -58,7 +58,8 @@ fn decision_for(bundle: &Bundle, facts: &Facts) -> Decision {
 }
 
 fn charged(bundle: &Bundle, facts: &Facts) -> Result<Vec<(String, u128)>, OverLimit> {
-    let (client, key) = (ClientId::parse("payout-service").unwrap(), KeyName::parse("hot").unwrap());
+    let client = ClientId::parse("payout-service").unwrap();
+    let key = KeyName::parse("hot").unwrap();
     let all = charges(
         bundle,
         &DecisionRequest {
@@ -85,8 +86,10 @@ const ANYTHING_ALLOWED: &str = r#"@id("any") permit (principal, action == Action
 
 #[test]
 fn sign_rules_never_permit_allowances_and_vice_versa() {
-    let (moves, grants) = (payout(1), tx("approve", vec![usdc_allowance(1)]));
-    let (signs, allows) = (with_rules(ANYTHING_SIGNED), with_rules(ANYTHING_ALLOWED));
+    let moves = payout(1);
+    let grants = tx("approve", vec![usdc_allowance(1)]);
+    let signs = with_rules(ANYTHING_SIGNED);
+    let allows = with_rules(ANYTHING_ALLOWED);
     assert_eq!(decision_for(&signs, &moves), permit("any"));
     assert_eq!(decision_for(&allows, &grants), permit("any"));
     for (bundle, facts) in [(&signs, &grants), (&allows, &moves)] {
@@ -161,8 +164,8 @@ fn allowance_limit_buckets_are_keyed_by_spender() {
     let fixture = ApprovalFixture::new(tx("approve", vec![usdc_allowance(5)]));
     let charged = charges(&fixture.bundle, &fixture.request()).unwrap();
     let named = buckets(&fixture.bundle, &fixture.request());
-    let (charged, lines): (Vec<_>, Vec<_>) =
-        (charged.iter().map(|c| c.bucket).collect(), named.iter().map(|n| n.bucket).collect());
+    let charged: Vec<_> = charged.iter().map(|c| c.bucket).collect();
+    let lines: Vec<_> = named.iter().map(|n| n.bucket).collect();
     assert_eq!(charged, lines);
     let hour = named.iter().find(|n| n.limit.as_str() == "vendor-hour").unwrap();
     assert_eq!(hour.by, [("to".to_owned(), VENDOR.to_owned())]);
@@ -326,7 +329,8 @@ fn a_payment_by_authorization_is_a_transfer() {
 
     let Authorization::Transfer { movement, .. } = payment() else { panic!("a payment") };
     let to = |movement: Movement| {
-        let (after, before) = (Some(7), None);
+        let after = Some(7);
+        let before = None;
         Facts::TypedData(authorized(Authorization::Transfer { movement, after, before, nonce: [7; 32] }))
     };
     let stranger = to(Movement { to: DEED.into(), ..movement.clone() });

@@ -32,7 +32,8 @@ fn key_tenant(key: &str) -> Option<Tenant> {
 fn audiences(path: &str, from: &str, to: &str) -> Vec<String> {
     let mut files = two_tenants();
     change(&mut files, path, from, to);
-    let (old, new) = (bundle(&two_tenants()), bundle(&files));
+    let old = bundle(&two_tenants());
+    let new = bundle(&files);
     let audiences = Audiences::new(&old, &new, &key_tenant);
     let names = |change| audiences.of_change(change).iter().map(Tenant::as_str).collect::<Vec<_>>().join(" ");
     let all = changes(&old, &new);
@@ -71,8 +72,10 @@ fn a_list_that_passes_to_another_tenant_belongs_to_neither() {
     let mut files = two_tenants();
     change(&mut files, "policy.cedar", "Key::\"wallet\"", "Key::\"hot\"");
     change(&mut files, "lists/suppliers.txt", SUPPLIER, OTHER_ADDRESS);
-    let (old, new) = (bundle(&two_tenants()), bundle(&files));
-    let (audiences, all) = (Audiences::new(&old, &new, &key_tenant), changes(&old, &new));
+    let old = bundle(&two_tenants());
+    let new = bundle(&files);
+    let audiences = Audiences::new(&old, &new, &key_tenant);
+    let all = changes(&old, &new);
     assert_eq!(all.iter().map(|change| audiences.of_change(change).len()).collect::<Vec<_>>(), [0; 5], "{all:?}");
 }
 

@@ -50,7 +50,8 @@ fn listing(contracts: &[(&str, &str)]) -> Bundle {
     let entry = |(kind, address): &(&str, &str)| {
         format!("[[batch]]\nkind = '{kind}'\nchain = 'eip155:1'\naddress = '{address}'\n")
     };
-    let (contracts, policy) = (contracts.iter().map(entry).collect::<String>(), [ANY_MOVEMENT, BLIND].concat());
+    let contracts = contracts.iter().map(entry).collect::<String>();
+    let policy = [ANY_MOVEMENT, BLIND].concat();
     bundle(&exchange_with(&[("contracts.toml", &contracts), ("policy.cedar", &policy), ("limits.toml", "")]))
 }
 

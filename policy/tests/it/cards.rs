@@ -47,13 +47,15 @@ fn assert_refused(files: &Files, words: &str) {
 }
 
 fn ask<T>(client: &str, domain: &str, action: PolicyAction<'_>, f: impl FnOnce(&DecisionRequest<'_>) -> T) -> T {
-    let (client, key) = (ClientId::parse(client).unwrap(), KeyName::parse(domain).unwrap());
+    let client = ClientId::parse(client).unwrap();
+    let key = KeyName::parse(domain).unwrap();
     f(&DecisionRequest { client: &client, key: &key, action, attestations: Attestations::None })
 }
 
 /// The shop's request to charge 12.50 EUR.
 fn forward<T>(domain: &str, route: &str, token: &str, f: impl FnOnce(&DecisionRequest<'_>) -> T) -> T {
-    let (route, token) = (RouteName::parse(route).unwrap(), CardToken::parse(token).unwrap());
+    let route = RouteName::parse(route).unwrap();
+    let token = CardToken::parse(token).unwrap();
     let amount = CardAmount::new(1_250, Currency::parse("EUR").unwrap());
     ask("shop", domain, PolicyAction::Forward(ForwardFacts::new(&route, &token, amount)), f)
 }
@@ -104,7 +106,8 @@ fn rules_for_other_actions_still_load_and_permit_no_new_action() {
     bundle(&with(&example_with("policy.cedar", rules), &[("bundle.toml", "", "edition = 2")]));
     let mut files = cards();
     files.insert("policy.cedar".into(), rules.into());
-    let (bundle, token) = (bundle(&files), CardToken::parse("tok_1").unwrap());
+    let bundle = bundle(&files);
+    let token = CardToken::parse("tok_1").unwrap();
     let is_denied = |request: &DecisionRequest<'_>| matches!(decide(&bundle, request, EVENING), Decision::Deny(_));
     assert!(forward("cards", "stripe-pay", "tok_1", is_denied));
     assert!(export("cards", is_denied));
@@ -231,7 +234,8 @@ fn with_spares() -> Files {
 
 #[test]
 fn only_removing_a_destination_is_restrictive() {
-    let (plain, more) = (bundle(&cards()), bundle(&with_spares()));
+    let plain = bundle(&cards());
+    let more = bundle(&with_spares());
     assert!(is_restrictive(&changes(&more, &plain)));
     let added = changes(&plain, &more).into_iter().filter(|change| change.direction == Direction::Permissive);
     let expected = [
@@ -258,7 +262,8 @@ fn a_split_removes_destinations_before_the_time_lock() {
     let old_files = with_spares();
     let new_files =
         with(&cards(), &[(PAY, "confirm=true", "confirm=false"), ("bundle.toml", "version = 1", "version = 2")]);
-    let (old, new) = (bundle(&old_files), bundle(&new_files));
+    let old = bundle(&old_files);
+    let new = bundle(&new_files);
     let found =
         split(BundleSource { bundle: &old, files: &old_files }, BundleSource { bundle: &new, files: &new_files });
     let first = found.pair.unwrap().first;

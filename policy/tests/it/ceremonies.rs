@@ -66,7 +66,8 @@ fn split_draft_adds_the_new_entry_first_and_closes_the_old_one_later() {
     let old_files = files(&entry("cold", 1, None));
     let draft = files(&(entry("cold", 1, Some((2, 3))) + &entry("vault", 1, None)));
     let draft = Edit::Version { version: 2 }.apply(draft).unwrap();
-    let (old, new) = (bundle(&old_files), bundle(&draft));
+    let old = bundle(&old_files);
+    let new = bundle(&draft);
     let found = split(BundleSource { bundle: &old, files: &old_files }, BundleSource { bundle: &new, files: &draft });
     let first = found.pair.unwrap().first;
     let entries: Vec<_> = first.ceremonies().map(|(name, one)| (name.as_str(), one.closed)).collect();
@@ -120,7 +121,8 @@ fn trials_and_proofs_need_their_own_rules_and_move_nothing() {
     assert_eq!(reports, [None, None, None]);
 
     let reserves = |chain: &str, challenge: &str| {
-        let (chain, challenge) = (chain.into(), challenge.into());
+        let chain = chain.into();
+        let challenge = challenge.into();
         Facts::Reserves(ReservesFacts { chain, address: VENDOR.into(), challenge, block: String::new() })
     };
     denied(sign(&loaded, &reserves("eip155:1", "Other")));

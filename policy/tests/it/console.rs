@@ -106,7 +106,8 @@ fn passkey_approval_needs_two_consoles_and_rejection_needs_one() {
 
 #[test]
 fn admin_counts_after_the_passkey_signs_at_two_consoles() {
-    let (active, mut next) = (bundle(&files()), signed(&files(), None, &[]));
+    let active = bundle(&files());
+    let mut next = signed(&files(), None, &[]);
     let mut by = |seed, urls| {
         next.attach(passkey_signature(seed, next.digest(), urls));
         next.signers(active.admins()).map(Vec::from_iter).ok()
@@ -143,7 +144,8 @@ fn accepts_intent(bundle: &Bundle, seed: u8, action: Action, urls: &[&str]) -> b
 
 #[test]
 fn operator_can_unfreeze_only_under_edition_three_and_at_enough_consoles() {
-    let (second, third) = (bundle(&files()), bundle(&edited("bundle.toml", "edition = 2", "edition = 3")));
+    let second = bundle(&files());
+    let third = bundle(&edited("bundle.toml", "edition = 2", "edition = 3"));
     assert!(accepts_intent(&third, 102, Action::Unfreeze, &CONSOLE_URLS));
     assert!(!accepts_intent(&second, 102, Action::Unfreeze, &CONSOLE_URLS));
     assert!(!accepts_intent(&third, 102, Action::Unfreeze, &CONSOLE_URLS[..1]));
@@ -159,12 +161,14 @@ fn operator_can_unfreeze_only_under_edition_three_and_at_enough_consoles() {
 fn operator_can_take_only_stop_actions_on_behalf_of_the_client() {
     let bundle = bundle(&files());
     let client = bundle.roster().client(&"payout-service".parse().unwrap()).unwrap();
-    let (cluster, tenant, key) =
-        (bundle.roster().cluster.clone(), client.tenant.clone(), KeyName::parse("hot").unwrap());
+    let cluster = bundle.roster().cluster.clone();
+    let tenant = client.tenant.clone();
+    let key = KeyName::parse("hot").unwrap();
     let verifies = |seed, action| accepts_intent(&bundle, seed, action, &CONSOLE_URLS[..1]);
     assert!(verifies(102, Action::Freeze) && verifies(102, Action::VetoPolicy));
     assert!(!verifies(102, Action::Sign) && !verifies(102, Action::Unfreeze) && !verifies(101, Action::Freeze));
-    let (request_id, intent_digest) = (RequestId([1; 16]), Digest([2; 32]));
+    let request_id = RequestId([1; 16]);
+    let intent_digest = Digest([2; 32]);
     let body = Cancellation {
         cluster: cluster.clone(),
         tenant: tenant.clone(),
@@ -264,7 +268,8 @@ fn granting_a_right_is_time_locked_and_revoking_is_immediate() {
 
 #[test]
 fn form_edit_leaves_unrelated_bytes_unchanged() {
-    let (list, address) = (|| "vendors".to_owned(), || STRANGER.to_owned());
+    let list = || "vendors".to_owned();
+    let address = || STRANGER.to_owned();
     let added =
         Edit::AddPayee { list: list(), address: address(), name: " Müller & Co ".into() }.apply(files()).unwrap();
     assert_eq!(
@@ -274,7 +279,8 @@ fn form_edit_leaves_unrelated_bytes_unchanged() {
     assert_eq!(Edit::RemovePayee { list: list(), address: address() }.apply(added).unwrap(), files());
     let limit = bundle(&files()).limit_summaries().remove(0);
     let lowered = Edit::SetLimit { id: limit.id.to_string(), max: "7".into() }.apply(files()).unwrap();
-    let (before, after) = (text(&files(), "limits.toml"), text(&lowered, "limits.toml"));
+    let before = text(&files(), "limits.toml");
+    let after = text(&lowered, "limits.toml");
     assert_eq!(before.lines().zip(after.lines()).filter(|(was, is)| was != is).count(), 1);
     assert_eq!(directions(&lowered), [Direction::Restrictive]);
     let two = format!("{}[[view]]\ngroup = \"treasury\"\ntenants = [\"*\"]\n", enrolled("yan", 103).entry());

@@ -108,8 +108,11 @@ fn solidity_abi_examples_are_decoded() {
     ]);
     let b = bundle(&with_abi(&functions, ANY_CALL));
     let left = |hex: &str| format!("{hex:0<64}");
-    let (abc, def, dave) = (left("616263"), left("646566"), left("64617665"));
-    let (digits, hello) = (left("31323334353637383930"), left("48656c6c6f2c20776f726c6421"));
+    let abc = left("616263");
+    let def = left("646566");
+    let dave = left("64617665");
+    let digits = left("31323334353637383930");
+    let hello = left("48656c6c6f2c20776f726c6421");
     for (input, rendered) in [
         (data("cdcd77c0", &["45", "1"]), "baz; x = 69; y = true"),
         (data("fce353f6", &[&abc, &def]), "bar; arg0 = [0x616263, 0x646566]"),
@@ -303,7 +306,8 @@ fn attribution_suffix_is_reported_and_does_not_change_the_call() {
 fn native_value_sent_with_a_call_is_a_separate_movement() {
     let functions = abi(&["stake(address for)"]);
     let stake = data(&selector("stake(address)"), &[word(VENDOR)]);
-    let (with_coins, without) = (call_of(CONTRACT, 5, &stake), call(&stake));
+    let with_coins = call_of(CONTRACT, 5, &stake);
+    let without = call(&stake);
     let called = r#"@id("c") permit (principal, action == Action::"c.stake", resource);"#;
     let sent =
         r#"@id("s") permit (principal, action == Action::"sign", resource) when { context.tx.method == "stake" };"#;
@@ -327,7 +331,8 @@ fn call_is_unlimited_for_amount_limits_and_one_operation_for_count_limits() {
         put(&mut files, "limits.toml", limits);
         let b = bundle(&files);
         let facts = call_of(CONTRACT, value, &data(&selector("stake()"), &[]));
-        let (client, key) = (ClientId::parse("payout-service").unwrap(), KeyName::parse("hot").unwrap());
+        let client = ClientId::parse("payout-service").unwrap();
+        let key = KeyName::parse("hot").unwrap();
         let request = DecisionRequest {
             client: &client,
             key: &key,

@@ -20,7 +20,8 @@ fn warnings(files: &Files) -> Vec<String> {
 
 #[track_caller]
 fn assert_warns(files: &Files, expected: Option<&str>) {
-    let (found, policy) = (warnings(files), String::from_utf8_lossy(&files["policy.cedar"]));
+    let found = warnings(files);
+    let policy = String::from_utf8_lossy(&files["policy.cedar"]);
     assert_eq!(found.len(), expected.iter().len(), "{policy}: {found:?}");
     assert!(found.iter().zip(expected).all(|(warning, part)| warning.contains(part)), "{policy}: {found:?}");
 }
@@ -40,7 +41,8 @@ fn edition_two_warns_of_a_permit_that_lets_batches_past_a_limit() {
             ("abi/d.json", ABI),
         ])
     };
-    let (payouts, always) = (limit("day", PAYOUTS), "context.now.hour > 1");
+    let payouts = limit("day", PAYOUTS);
+    let always = "context.now.hour > 1";
     for (action, key, condition, warns) in [
         ("d.disperseToken", "hot", always, true),
         ("sign_typed_data", "hot", "context.typed.chain == \"eip155:1\"", true),
@@ -70,7 +72,8 @@ fn edition_three_warns_until_the_contract_is_listed_for_batches() {
         ("sign_typed_data", entry("safe", VENDOR), None),
         ("sign_opaque", entry("disperse", DISPERSE), Some("a batch that is not understood in full is opaque")),
     ] {
-        let (policy, limits) = (permit_for(action, "hot", "context.now.hour > 1"), limit("day", PAYOUTS));
+        let policy = permit_for(action, "hot", "context.now.hour > 1");
+        let limits = limit("day", PAYOUTS);
         let contracts = contract(&entry);
         let replaced =
             [("policy.cedar", &*policy), ("limits.toml", &limits), ("contracts.toml", &contracts), ("abi/d.json", ABI)];
@@ -80,9 +83,11 @@ fn edition_three_warns_until_the_contract_is_listed_for_batches() {
 
 #[test]
 fn funding_and_consolidations_need_their_limits_and_paths() {
-    let (any, ether) = ("context.now.hour > 1", "context.tx.asset == \"ETH\"");
+    let any = "context.now.hour > 1";
+    let ether = "context.tx.asset == \"ETH\"";
     let of_ether = |action| limit("b", &format!("key = 'hot'\n{action}\nasset = 'ETH'\nmax = '5'"));
-    let (gas, fees) = (of_ether("action = 'fund_deposit'"), of_ether("action = 'fee'"));
+    let gas = of_ether("action = 'fund_deposit'");
+    let fees = of_ether("action = 'fee'");
     let gas_and_payouts = gas.clone() + &limit("day", PAYOUTS);
     for (action, key, condition, limits, expected) in [
         ("fund_deposit", "hot", any, "", Some("with any asset, and no amount limit counts that")),

@@ -419,8 +419,11 @@ fn any_facts() -> impl Strategy<Value = Facts> {
         ),
         (chain(), ".*", ".*", allowances(), authorization()).prop_map(
             |(chain, name, to, allowances, authorization)| {
-                let (version, contract, primary_type) = (name.clone(), to.clone(), name.clone());
-                let (salt, fields) = (to.clone(), vec![(name.clone(), to)]);
+                let version = name.clone();
+                let contract = to.clone();
+                let primary_type = name.clone();
+                let salt = to.clone();
+                let fields = vec![(name.clone(), to)];
                 Facts::TypedData(TypedDataFacts {
                     chain,
                     name,
@@ -472,7 +475,9 @@ fn payment(amount: Amount, code: String, to: String) -> Facts {
             urgent: true,
         },
     };
-    let (debtor_name, execution, transfers) = (to.clone(), to.clone(), vec![transfer]);
+    let debtor_name = to.clone();
+    let execution = to.clone();
+    let transfers = vec![transfer];
     let blocks = vec![PaymentBlock {
         id: to.clone(),
         debtor_name,
@@ -481,7 +486,9 @@ fn payment(amount: Amount, code: String, to: String) -> Facts {
         execution_date: execution,
         transfers,
     }];
-    let (message_id, created, initiator) = (to.clone(), to.clone(), to);
+    let message_id = to.clone();
+    let created = to.clone();
+    let initiator = to;
     let currency = Currency::parse("EUR").unwrap();
     Facts::Payment(PaymentFacts { message_id, created, initiator, currency, total: amount, blocks })
 }

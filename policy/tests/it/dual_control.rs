@@ -111,7 +111,8 @@ fn rules_see_no_version_for_a_rotation_from_edition_three() {
 }
 
 fn shown(key: &str, action: PolicyAction<'_>) -> String {
-    let (client, key) = (ClientId::parse("operator").unwrap(), KeyName::parse(key).unwrap());
+    let client = ClientId::parse("operator").unwrap();
+    let key = KeyName::parse(key).unwrap();
     let request = DecisionRequest { client: &client, key: &key, action, attestations: Attestations::None };
     let text = approval_text(&bundle(&files(3, "")), &request).text;
     text.strip_prefix("client operator asks to ").unwrap().to_owned()
@@ -133,7 +134,9 @@ fn approval_texts_state_the_whole_request_and_what_is_lost() {
     let domain = |change, key, detail| {
         shown("cards", PolicyAction::ManageDomain(DomainFacts { change, key, mode: "hybrid", format: "uuid" }, detail))
     };
-    let (brands, uses, life_s) = (&BTreeSet::from([Brand::Visa]), NonZeroU32::new(1), NonZeroU32::new(90));
+    let brands = &BTreeSet::from([Brand::Visa]);
+    let uses = NonZeroU32::new(1);
+    let life_s = NonZeroU32::new(90);
     assert_eq!(
         domain("create", "", DomainDetail::Settings { home: &node, reuse: Reuse::Random, uses, life_s, brands }),
         "create token domain cards\nmode hybrid, token format uuid\nin the HSM of node-1\n\

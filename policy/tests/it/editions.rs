@@ -75,7 +75,8 @@ fn contents() -> Vec<(&'static str, PayloadKind, Vec<u8>)> {
 
 fn transcript(bundle: &Bundle) -> String {
     let mut transcript = String::new();
-    let (client, key) = (ClientId::parse("payout-service").unwrap(), KeyName::parse("hot").unwrap());
+    let client = ClientId::parse("payout-service").unwrap();
+    let key = KeyName::parse("hot").unwrap();
     for (name, kind, content) in contents() {
         let chain = if matches!(kind, PayloadKind::EvmTransaction | PayloadKind::TypedData) { "eip155:1" } else { "" };
         let decoded = decode_as(bundle.edition(), kind, Scheme::EcdsaSecp256k1, chain, &content).unwrap();

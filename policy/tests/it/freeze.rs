@@ -74,7 +74,8 @@ fn unknown_scope_is_rejected_with_its_location() {
 fn freeze_is_exempt_from_limits_and_approval_text_shows_its_scope() {
     let limits = "[[limit]]\nid = \"requests\"\ncount = 5\nper = \"1h\"\n";
     let bundle = bundle(&example_with("limits.toml", limits));
-    let (client, hot) = (ClientId::parse("operator").unwrap(), KeyName::parse("hot").unwrap());
+    let client = ClientId::parse("operator").unwrap();
+    let hot = KeyName::parse("hot").unwrap();
     let scope = Scope::Key(hot.clone());
     let request =
         |action| DecisionRequest { client: &client, key: &hot, action, attestations: tally_policy::Attestations::None };

@@ -34,7 +34,8 @@ fn deny_list_of_100_000_named_bitcoin_addresses_fits_and_needs_no_time_lock() {
 #[test]
 fn largest_bundle_that_passes_the_check_is_within_the_limit_once_signed() {
     for edition in [Edition::Two, Edition::Three] {
-        let (mut files, limit) = (of_edition(edition), signed_bundle_max_bytes(edition));
+        let mut files = of_edition(edition);
+        let limit = signed_bundle_max_bytes(edition);
         let room = limit - bundle(&files).check_size(&files, None).unwrap();
         files.get_mut("tests/evm.case.toml").unwrap().extend(vec![b'#'; room]);
         assert!(signed(&files, None, &[ERIN, FRANK, GRACE]).to_bytes().len() <= limit);

@@ -24,7 +24,8 @@ fn charge(files: &Files, facts: &Facts) -> Result<Vec<Charge>, OverLimit> {
 }
 
 fn charge_as(files: &Files, client: &str, key: &str, facts: &Facts) -> Result<Vec<Charge>, OverLimit> {
-    let (client, key) = (ClientId::parse(client).unwrap(), KeyName::parse(key).unwrap());
+    let client = ClientId::parse(client).unwrap();
+    let key = KeyName::parse(key).unwrap();
     charges(
         &bundle(files),
         &DecisionRequest {

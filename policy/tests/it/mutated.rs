@@ -97,7 +97,8 @@ fn mutate(original: &[u8], changes: &[Change]) -> Vec<u8> {
     for change in changes {
         let at = |index: &Index, bytes: &[u8]| index.index(bytes.len() + 1);
         let range = |a: &Index, b: &Index, bytes: &[u8]| {
-            let (a, b) = (at(a, bytes), at(b, bytes));
+            let a = at(a, bytes);
+            let b = at(b, bytes);
             a.min(b)..a.max(b)
         };
         match change {
@@ -115,7 +116,8 @@ fn mutate(original: &[u8], changes: &[Change]) -> Vec<u8> {
                 bytes.drain(range);
             }
             Change::Repeat(a, b, index) => {
-                let (again, at) = (bytes[range(a, b, &bytes)].to_vec(), at(index, &bytes));
+                let again = bytes[range(a, b, &bytes)].to_vec();
+                let at = at(index, &bytes);
                 bytes.splice(at..at, again);
             }
         }

@@ -59,7 +59,8 @@ fn roster_change_must_retain_enough_nodes_and_not_reuse_removed_names_or_keys() 
     assert!(!can_replace_lost_node(&read_roster(&next_roster(&initial_roster(&[1, 2, 3, 4]), &[1, 2, 3])).unwrap()));
     assert_eq!(last(&[&[1, 2, 3], &[1, 2], &[1, 2, 13]]), Some(BadRosterChange::NameReused(name(3))));
     assert_eq!(last(&[&[1, 2, 3], &[1, 2, 13], &[1, 2, 3]]), Some(BadRosterChange::KeyReused(name(3))));
-    let (first, second) = (initial_roster(&[1, 2, 3]), next_roster(&initial_roster(&[1, 2, 3]), &[1, 2, 13]));
+    let first = initial_roster(&[1, 2, 3]);
+    let second = next_roster(&initial_roster(&[1, 2, 3]), &[1, 2, 13]);
     assert_eq!(follows(&first, &initial_roster(&[1, 2, 13])), Err(BadRosterChange::History));
     assert_eq!(follows(&second, &initial_roster(&[1, 2, 13])), Err(BadRosterChange::History));
     assert_eq!(follows(&second, &second.replace("faulty = 1", "faulty = 0")), Err(BadRosterChange::History));

@@ -26,7 +26,8 @@ fn coins(amount: u128, from: &str, to: &str) -> Payout {
 }
 
 fn spend(network: ExactNetwork, terms: SpendTerms, payouts: Vec<Payout>, retained: Vec<Payout>) -> Facts {
-    let (memos, hints) = (Vec::new(), Vec::new());
+    let memos = Vec::new();
+    let hints = Vec::new();
     Facts::Spend(SpendFacts { network, payouts, retained, fee: FEE, fee_rate: 1, memos, hints, terms })
 }
 
@@ -56,7 +57,8 @@ fn ether(from: &str, to: &str) -> Facts {
 
 #[test]
 fn side_effects_name_consolidations_the_fee_and_the_accounts_nonce() {
-    let (bundle, key) = (permissive(), KeyName::parse("hot").unwrap());
+    let bundle = permissive();
+    let key = KeyName::parse("hot").unwrap();
     let effects = |from: &str, to| side_effects(&bundle, &key, &DerivationPath::parse(from).unwrap(), &ether(from, to));
     let [sweep, payment, other_payment] = [effects("m/0/7", "m"), effects("m", ""), effects("m", "m/0/7")];
     assert_eq!([&sweep, &payment, &other_payment].map(|one| one.consolidations.len()), [1, 0, 0]);
@@ -236,7 +238,8 @@ fn sweeping_an_unlisted_asset_is_opaque() {
 
 #[test]
 fn a_closed_account_pays_only_its_owner_or_the_treasury() {
-    let (bundle, close) = (permissive(), |from, to| Payout { method: CLOSE_ACCOUNT, ..coins(0, from, to) });
+    let bundle = permissive();
+    let close = |from, to| Payout { method: CLOSE_ACCOUNT, ..coins(0, from, to) };
     let sweep = solana(vec![close("m/0/7", "m")], vec![]);
     assert_eq!(verdict(&bundle, "sol", &sweep), "consolidate");
     assert_eq!(verdict(&bundle, "sol", &solana(vec![], vec![close("m/0/7", "m/0/7")])), "sign");
@@ -285,7 +288,8 @@ fn only_a_rule_that_considers_programs_pays_one() {
 
 #[test]
 fn a_delegation_has_its_own_action_and_moves_nothing() {
-    let (paths, to) = (paths("m", "m/0/7"), "payee".to_owned());
+    let paths = paths("m", "m/0/7");
+    let to = "payee".to_owned();
     let facts =
         tron(vec![], Some(Delegation { method: "delegate", resource: "energy", amount: 9, to, paths, lock_blocks: 0 }));
     assert_eq!(verdict(&permissive(), "tron", &facts), "POLICY_DENIED");

@@ -299,7 +299,8 @@ fn limits_by_account_count_one_account_once() {
     let limits = |scope: &str| format!("[[limit]]\nid = \"each\"\nper = \"24h\"\ncount = 5\n{scope}").into_bytes();
     files.insert("limits.toml".into(), limits("by = [\"to\"]"));
     let b = bundle(&files);
-    let (by_bic, by_clearing) = (bic("CHASUS33"), clearing("USABA", "021000021"));
+    let by_bic = bic("CHASUS33");
+    let by_clearing = clearing("USABA", "021000021");
     assert_eq!(pay(&b, payment_file(&by_clearing, &number("12345678"))), permit("all"));
     let d = denied(pay(&b, payment_file(&by_bic, &number("12345678"))));
     assert!(
@@ -310,7 +311,8 @@ fn limits_by_account_count_one_account_once() {
     files.insert("limits.toml".into(), limits("to = \"other:CHASUS33+USABA:021000021/12345678\""));
     let b = bundle(&files);
     let charged = |payment: PaymentFacts| {
-        let (client, key) = (ClientId::parse("payout-service").unwrap(), KeyName::parse("bank").unwrap());
+        let client = ClientId::parse("payout-service").unwrap();
+        let key = KeyName::parse("bank").unwrap();
         let facts = Facts::Payment(payment);
         charges(
             &b,

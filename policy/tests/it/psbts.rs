@@ -42,7 +42,8 @@ const TREASURY: &str = "[[key]]\nname = \"btc\"\ntreasury = [\"m/1/*\"]\n";
 /// The example bundle for wallets with other rules, and a limit of 2 BTC a day with these further settings.
 fn policy(edition: u8, rules: &str, limit: &str, wallets: Option<&str>) -> Bundle {
     let limit = format!("[[limit]]\nid = \"day\"\nkey = \"btc\"\nasset = \"BTC\"\nmax = \"2\"\nper = \"24h\"\n{limit}");
-    let (settings, rules) = (format!("version = 1\nedition = {edition}\n"), [RULES, rules].concat());
+    let settings = format!("version = 1\nedition = {edition}\n");
+    let rules = [RULES, rules].concat();
     let files = [
         ("bundle.toml", settings.as_str()),
         ("policy.cedar", &rules),
@@ -58,7 +59,8 @@ fn policy(edition: u8, rules: &str, limit: &str, wallets: Option<&str>) -> Bundl
 fn wallet() -> Wallet {
     let generator = "0279be667ef9dcbbac55a06295ce870b07029bfcdb2dce28d959f2815b16f81798";
     let public_key = generator.parse::<PublicKey>().unwrap().serialize().into();
-    let (chain_code, account) = (Some(Digest([1; 32])), DerivationPath::default());
+    let chain_code = Some(Digest([1; 32]));
+    let account = DerivationPath::default();
     Wallet { scheme: Scheme::EcdsaSecp256k1, public_key, chain_code, account }
 }
 
@@ -93,7 +95,8 @@ fn vendor() -> Place {
 
 fn psbt(coins: Vec<(Place, u64)>, payments: Vec<(Place, u64)>) -> Vec<u8> {
     let pay = |script_pubkey, satoshis| TxOut { value: Amount::from_sat(satoshis), script_pubkey };
-    let (version, lock_time) = (transaction::Version(3), absolute::LockTime::ZERO);
+    let version = transaction::Version(3);
+    let lock_time = absolute::LockTime::ZERO;
     let spend = |((script, Output { redeem_script, witness_script, bip32_derivation, .. }), amount): (Place, u64)| {
         let parent =
             Transaction { version, lock_time, input: vec![TxIn::default()], output: vec![pay(script, amount)] };
@@ -116,7 +119,8 @@ struct Outcome {
 fn outcome(bundle: &Bundle, psbt: &[u8]) -> Outcome {
     let facts: Facts =
         wallet().decode(bundle.edition(), WalletKind::Psbt, Network::Bitcoin.chain(), psbt).unwrap().facts;
-    let (client, key) = (&ClientId::parse("payout-service").unwrap(), &KeyName::parse("btc").unwrap());
+    let client = &ClientId::parse("payout-service").unwrap();
+    let key = &KeyName::parse("btc").unwrap();
     let request = DecisionRequest { client, key, action: PolicyAction::Sign(&facts), attestations: Attestations::None };
     Outcome {
         decision: sign_as(bundle, "payout-service", "btc", &facts, EVENING),

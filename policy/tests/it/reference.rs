@@ -72,7 +72,8 @@ fn compare(seed: u64) -> Vec<&'static str> {
 
 fn actual_verdict(bundle: &Bundle, input: &Request) -> Verdict {
     let facts = facts(input);
-    let (client, key) = (ClientId::parse(input.client).unwrap(), KeyName::parse(input.key).unwrap());
+    let client = ClientId::parse(input.client).unwrap();
+    let key = KeyName::parse(input.key).unwrap();
     let request = DecisionRequest {
         client: &client,
         key: &key,

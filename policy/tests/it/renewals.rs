@@ -20,7 +20,8 @@ fn with_max(days: u64) -> Files {
 fn max_validity_bounds_the_bundle_that_sets_it_and_raising_it_is_permissive() {
     let default = with_settings("edition = 3");
     for (files, days) in [(default.clone(), 30), (with_max(7), 7), (with_max(400), 400)] {
-        let (longest, most_ms) = (Validity::longest(&files, EVENING), days * DAY_MS);
+        let longest = Validity::longest(&files, EVENING);
+        let most_ms = days * DAY_MS;
         let packed = SignedBundle::pack(&files, None, longest).unwrap();
         let loaded = packed.verify(Trust::PreviouslyVerified(packed.digest()), EVENING).unwrap();
         let longer = SignedBundle::pack(&files, None, Validity { not_after: longest.not_after.plus(1), ..longest });

@@ -151,8 +151,8 @@ fn invalid_risk_rules_and_providers_are_rejected() {
         b"@id(\"r\") forbid (principal, action, resource) when { context.risk.score > 1 };".into(),
     );
     assert!(load_error(&freezes).to_string().contains("risk"), "a risk provider must not be able to block a freeze");
-    let (own, of_client) =
-        (engine().verifying_key().to_string(), bundle(&example()).roster().clients[0].intent_key.to_string());
+    let own = engine().verifying_key().to_string();
+    let of_client = bundle(&example()).roster().clients[0].intent_key.to_string();
     for (from, to, expected) in [
         ("\"risk\"", "\"tx\"", "risk provider name"),
         ("\"risk\"", "\"a: Long, b\"", "risk provider name"),

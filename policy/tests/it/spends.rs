@@ -78,7 +78,8 @@ fn verdict(files: &Files, key: &str, spend: &SpendFacts) -> String {
 
 #[test]
 fn the_examples_cases_pass() {
-    let (files, bundle) = (wallets(), bundle(&wallets()));
+    let files = wallets();
+    let bundle = bundle(&wallets());
     let cases = Case::load_all(&bundle, &files).unwrap();
     assert_eq!((cases.len(), source_warnings(&files)), (10, vec![]));
     for report in cases.iter().map(|case| case.run(&bundle)) {
@@ -160,7 +161,8 @@ fn solana_sponsors_and_non_wallet_payees_must_be_listed_in_the_bundle() {
 
 #[test]
 fn fee_counts_towards_amount_limits_not_grouped_by_payee() {
-    let (client, key) = (ClientId::parse("payout-service").unwrap(), KeyName::parse("btc").unwrap());
+    let client = ClientId::parse("payout-service").unwrap();
+    let key = KeyName::parse("btc").unwrap();
     let charged = |limit: &str, spend: SpendFacts| {
         let files = changed("limits.toml", "asset = \"BTC\"\nmax = \"2\"", limit);
         let request = DecisionRequest {
@@ -210,7 +212,8 @@ fn approvers_see_exact_satoshi_amounts_and_that_a_nonce_does_not_expire() {
 
 #[test]
 fn addresses_and_settings_are_validated_wherever_they_appear() {
-    let (mistyped, short) = (PAPER.replace("508", "509"), &FREIGHT[..40]);
+    let mistyped = PAPER.replace("508", "509");
+    let short = &FREIGHT[..40];
     let in_rule = |address: &str| format!("context.tx.to == Address::\"{address}\"");
     let listed = "context.tx.to in List::\"vendors\"";
     for (file, from, to, expected) in [

@@ -39,7 +39,8 @@ const UNLIMITED: Replacement<'static> = ("limits.toml", "list = \"vendors\"", "k
 /// Returns the split and what stops working, after checking what must hold for every split.
 pub fn checked_split(old_files: &Files, draft_files: &Files) -> (Split, String) {
     let draft_files = &Edit::Version { version: 2 }.apply(draft_files.clone()).unwrap();
-    let (old, new) = (bundle(old_files), bundle(draft_files));
+    let old = bundle(old_files);
+    let new = bundle(draft_files);
     let draft = BundleSource { bundle: &new, files: draft_files };
     let found = split(BundleSource { bundle: &old, files: old_files }, draft);
     let Some(pair) = &found.pair else { return (found, String::new()) };

@@ -78,7 +78,8 @@ fn values_that_never_match_are_rejected_at_load() {
 
 /// Returns the approval text for a request of the payout service, and its digest.
 fn text_and_digest(domain: &str, facts: TokenFacts<'_>) -> (String, tally_domain::Digest) {
-    let (client, key) = (ClientId::parse("payout-service").unwrap(), KeyName::parse(domain).unwrap());
+    let client = ClientId::parse("payout-service").unwrap();
+    let key = KeyName::parse(domain).unwrap();
     let request = DecisionRequest {
         client: &client,
         key: &key,
@@ -115,7 +116,8 @@ fn charged(fields: &str, domain: &str, action: PolicyAction<'_>) -> Vec<u128> {
     let mut files = treasury();
     let limit = format!("[[limit]]\nid = \"l\"\n{fields}\ncount = 500\nper = \"24h\"\n");
     files.insert("limits.toml".into(), limit.into_bytes());
-    let (client, key) = (ClientId::parse("payout-service").unwrap(), KeyName::parse(domain).unwrap());
+    let client = ClientId::parse("payout-service").unwrap();
+    let key = KeyName::parse(domain).unwrap();
     let bundle = bundle(&files);
     let request =
         DecisionRequest { client: &client, key: &key, action, attestations: tally_policy::Attestations::None };

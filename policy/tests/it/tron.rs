@@ -25,7 +25,8 @@ permit (principal, action in [Action::"sign", Action::"sign_opaque"], resource);
 const ASSETS: &str = "[[asset]]\nsymbol = \"TRX\"\nchain = \"tron:728126428\"\ndecimals = 6\n";
 
 fn files(edition: u32, replaced: &[(&str, &str)]) -> Files {
-    let (settings, mut files) = (format!("version = 1\nedition = {edition}\n"), example());
+    let settings = format!("version = 1\nedition = {edition}\n");
+    let mut files = example();
     let own = [
         ("bundle.toml", settings.as_str()),
         ("policy.cedar", RULES),
@@ -62,7 +63,8 @@ fn verdict(bundle: &Bundle, facts: &Facts) -> String {
 
 #[test]
 fn transaction_must_be_valid_now_and_long_enough_for_approvers() {
-    let (bundle, expired) = (bundle(&files(3, &[])), "BLOCKHASH_EXPIRED");
+    let bundle = bundle(&files(3, &[]));
+    let expired = "BLOCKHASH_EXPIRED";
     for (expires_at, small, with_approval) in [
         (EVENING, expired, expired),
         (EVENING.plus(MINUTE), "small", expired),

@@ -40,7 +40,8 @@ fn wrap(b: &Bundle, facts: WrapFacts<'_>) -> Decision {
 fn rules_check_the_call_its_context_length_and_version() {
     let b = bundle(&example_with("policy.cedar", POLICY));
     let ledger = context(&[("app", "ledger"), ("env", "prod")]);
-    let (wrapped, generated) = (facts(WrapKind::Wrap, &ledger), facts(WrapKind::GenerateDataKey, &ledger));
+    let wrapped = facts(WrapKind::Wrap, &ledger);
+    let generated = facts(WrapKind::GenerateDataKey, &ledger);
     assert_eq!(wrap(&b, wrapped), permit("seal-ledger"));
     assert_eq!(wrap(&b, WrapFacts { plaintext: true, ..generated }), permit("seal-ledger"));
     assert_eq!(wrap(&b, facts(WrapKind::Unwrap, &ledger)), permit("open-ledger"));

@@ -17,7 +17,8 @@ pub fn unless_closed(batch: WriteBatch, verified: &VerifiedIntent) -> WriteBatch
 #[must_use]
 pub fn with_commitment(mut batch: WriteBatch, verified: &VerifiedIntent) -> WriteBatch {
     if verified.edition() >= Edition::Three {
-        let (intent, body) = (verified.intent(), verified.digest().0.to_vec());
+        let intent = verified.intent();
+        let body = verified.digest().0.to_vec();
         let attempt = AttemptId { tenant: intent.tenant.clone(), request: intent.request_id, attempt: Attempt(1) };
         batch.writes.extend([
             Write::Vote { attempt: attempt.clone(), message: body.clone(), body: body.clone() },

@@ -172,7 +172,9 @@ fn call_off(
     exclusions: &mut Exclusions,
     budget_search: &mut BudgetSearch,
 ) -> Result<Vec<(NodeName, Refusal)>, AttemptError> {
-    let (mut refusals, mut stored_result, mut has_conflict) = (Vec::new(), None, false);
+    let mut refusals = Vec::new();
+    let mut stored_result = None;
+    let mut has_conflict = false;
     for (peer, response) in responses {
         match response {
             Ok(ProposalResponse::Joined(())) => {

@@ -75,7 +75,9 @@ pub(super) async fn attempt_once(
     {
         host.commit(WriteBatch { writes: vec![marker_write], log_entries: Vec::new() }).await?;
     }
-    let (boot, pairings, leader) = (host.boot().clone(), host.pairings(), host.name().clone());
+    let boot = host.boot().clone();
+    let pairings = host.pairings();
+    let leader = host.name().clone();
     let inputs =
         SignInputs { reserved, share, pairings, boot, bundle, members, signers, attempt: params.attempt, leader };
     drop(stage);

@@ -148,7 +148,8 @@ impl<H: LeaderHost> Attempts<'_, H> {
 
     async fn recover(&mut self) -> Result<State, Refusal> {
         self.check_can_continue()?;
-        let (host, sign_request) = (self.host, self.permit.subject());
+        let host = self.host;
+        let sign_request = self.permit.subject();
         match recover::choose_next_step(host, sign_request, &self.uncombinable, Some(self.budget_search)).await? {
             RecoveryState::Completed(bytes) => recover::adopt(host, sign_request, bytes).await.map(State::Done),
             RecoveryState::Next(RecoveryAction::Start { attempt, abandonments }) => {
@@ -189,14 +190,16 @@ impl<H: LeaderHost> Attempts<'_, H> {
 
     /// Chooses the next state after an attempt that produced no signature. Fails if another attempt would not help.
     async fn on_error(&mut self, error: AttemptError) -> Result<State, Refusal> {
-        let (host, permit) = (self.host, self.permit);
+        let host = self.host;
+        let permit = self.permit;
         match error {
             AttemptError::Completed(bytes) => recover::adopt(host, permit.subject(), bytes).await.map(State::Done),
             AttemptError::CheckEarlierAttempts => Ok(State::Recover),
             AttemptError::VotersUnreachable(refusal) => Err(refusal),
             AttemptError::BudgetExhausted(exhausted) => {
                 let payments = permit.payments_in_bucket(&host.bundle(), exhausted.bucket);
-                let (claimant, charges) = (permit.claimant(), permit.charges());
+                let claimant = permit.claimant();
+                let charges = permit.charges();
                 let refusal = buckets::exhausted_refusal(host.buckets(), &claimant, charges, exhausted, host.now())?;
                 Err(payments.into_iter().fold(refusal, |refusal, payments| refusal.with("payment", payments)))
             }

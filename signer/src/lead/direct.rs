@@ -35,7 +35,8 @@ pub(super) struct DirectAttempt {
 ///
 /// Errors are dropped here, because the session path hits them again and reports them.
 pub(super) async fn begin(host: &impl LeaderHost, permit: &Permit) -> Option<(Box<DirectAttempt>, WriteBatch)> {
-    let (record, bundle) = (permit.subject().record(), host.bundle());
+    let record = permit.subject().record();
+    let bundle = host.bundle();
     let (reservations, hold) =
         if permit.charges().is_empty() { None } else { Some(reserve_early(host, permit)?) }.unzip();
     let (presigned, peers) = host
@@ -44,7 +45,9 @@ pub(super) async fn begin(host: &impl LeaderHost, permit: &Permit) -> Option<(Bo
     let share = host.share(record).await.ok()?;
     let (members, signers) = signer_set(record, host.name(), &peers).ok()?;
     let reserved = attach_reservations(permit.clone(), reservations, host.now()).ok()?;
-    let (boot, pairings, leader) = (host.boot().clone(), host.pairings(), host.name().clone());
+    let boot = host.boot().clone();
+    let pairings = host.pairings();
+    let leader = host.name().clone();
     let inputs = SignInputs { reserved, share, pairings, boot, bundle, members, signers, attempt: Attempt(1), leader };
     let (own_vote, batch) = DirectVote::new(&inputs, presigned, host.now());
     Some((Box::new(DirectAttempt { inputs, peer: peers.into_iter().next()?, own_vote, hold }), batch))
@@ -61,7 +64,8 @@ fn reserve_early(host: &impl LeaderHost, permit: &Permit) -> Option<(Reservation
     if !quorum.is_reached_by(&voters) {
         return None;
     }
-    let (claimant, search) = (permit.claimant(), budget_search(host, permit));
+    let claimant = permit.claimant();
+    let search = budget_search(host, permit);
     let outcome = buckets::reserve(host.buckets(), &host.holds(), &claimant, &search, || host.now(), &mut host.rng());
     let ReserveOutcome::Reserved(Some(reservations), hold) = outcome.ok()? else { return None };
     let is_own_partition = other_owners(host.name(), permit, &reservations).is_empty();
@@ -71,7 +75,8 @@ fn reserve_early(host: &impl LeaderHost, permit: &Permit) -> Option<(Reservation
 /// Offers the durable vote to the peer, and completes the signature. Returns the encoded result.
 pub(super) async fn finish(host: &impl LeaderHost, direct_attempt: DirectAttempt) -> Result<Vec<u8>, AttemptError> {
     let DirectAttempt { inputs, peer, mut own_vote, hold: _hold } = direct_attempt;
-    let (permit, stage) = (inputs.reserved.permit(), host.begin_stage(STAGE));
+    let permit = inputs.reserved.permit();
+    let stage = host.begin_stage(STAGE);
     if host.is_banned(&permit.subject().intent().key, &peer) {
         return Err(abandon(host, &inputs, &SessionError::Banned { peer }).await);
     }
@@ -106,7 +111,8 @@ pub(super) async fn finish(host: &impl LeaderHost, direct_attempt: DirectAttempt
         }
         (Ok(ProposalResponse::Completed(result)), _) => Err(AttemptError::Completed(result)),
         (Ok(ProposalResponse::PresignatureMissing), _) => {
-            let (record, engine) = (permit.subject().record(), inputs.bundle.ecdsa_engine());
+            let record = permit.subject().record();
+            let engine = inputs.bundle.ecdsa_engine();
             host.pool().clear(&PoolScope::new(record, engine, host.name(), &inputs.members));
             Err(AttemptError::CheckEarlierAttempts)
         }
@@ -151,8 +157,9 @@ async fn in_two_calls(
     offer: Offer,
 ) -> Result<Vec<u8>, AttemptError> {
     let sign_request = inputs.reserved.permit().subject();
-    let (key, presignature, votes) =
-        (&sign_request.intent().key, own_vote.binding(), own_vote.ballot.non_signer_votes());
+    let key = &sign_request.intent().key;
+    let presignature = own_vote.binding();
+    let votes = own_vote.ballot.non_signer_votes();
     let unreleased = compute(host, inputs, || own_vote.accept(inputs, offer)?.partial(inputs, host.now())).await?;
     if host.is_banned(key, peer) {
         return Err(abandon(host, inputs, &SessionError::Banned { peer: peer.clone() }).await);
@@ -179,7 +186,8 @@ async fn in_two_calls(
 }
 
 fn result_from(inputs: &SignInputs, mut own: ReleasedPartial, peer_partial: &[u8]) -> Result<SignResult, SessionError> {
-    let (permit, (party, _)) = (inputs.reserved.permit(), other_signer(inputs)?);
+    let permit = inputs.reserved.permit();
+    let (party, _) = other_signer(inputs)?;
     let signatures = own.combiner.add(party, peer_partial).map_err(SessionError::Fault)?;
     let signatures = signatures.ok_or(SessionError::Crashed { stage: STAGE })?;
     result::from_combined(permit.subject(), permit.rule(), &signatures, own.certificate).map_err(SessionError::Own)

@@ -41,7 +41,8 @@ pub(super) async fn choose_next_step(
     {
         return Err(Reason::RequestIdConflict.into());
     }
-    let (bundle, former_records) = (host.bundle(), host.former_holders(sign_request.intent())?);
+    let bundle = host.bundle();
+    let former_records = host.former_holders(sign_request.intent())?;
     let holders: BTreeSet<_> =
         former_records.iter().chain([sign_request.record()]).flat_map(|record| &record.participants).collect();
     let others = holders.into_iter().filter(|p| *p != host.name() && bundle.roster().node(p).is_some());
@@ -50,7 +51,8 @@ pub(super) async fn choose_next_step(
     let holders_check = check_former_holders(host, &former_records, &others, &responses);
     let is_peer_busy =
         responses.iter().any(|response| response.as_ref().is_err_and(|r| r.reason == Reason::Contention));
-    let (mut storage_errors, mut archived_at) = (Vec::new(), Vec::new());
+    let mut storage_errors = Vec::new();
+    let mut archived_at = Vec::new();
     for (peer, response) in others.iter().zip(responses) {
         let response = match response {
             Ok(response) => response,

@@ -55,8 +55,10 @@ pub(super) async fn collect_votes(
     roster: &Roster,
     ballot: &mut Ballot,
 ) -> Result<(), NoVote> {
-    let (mut voters, body) = (ballot.missing_voters(), ballot.body().to_bytes());
-    let (mut requests, mut conflicts) = (Vec::new(), Vec::new());
+    let mut voters = ballot.missing_voters();
+    let body = ballot.body().to_bytes();
+    let mut requests = Vec::new();
+    let mut conflicts = Vec::new();
     for voter in &voters {
         requests.push(Box::pin(host.request_vote(voter.clone(), permit, &body)));
     }

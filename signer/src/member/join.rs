@@ -88,7 +88,8 @@ pub async fn join<H: Host>(
     if let Some(result) = host.stored_result(verified)? {
         return Ok(ProposalResponse::Completed(result));
     }
-    let (intent, origin) = (verified.intent(), IntentSender::Peer(leader.clone()));
+    let intent = verified.intent();
+    let origin = IntentSender::Peer(leader.clone());
     let guard = host.try_lock(intent).ok_or(Reason::Contention)?;
     // The request may have completed between the first check and taking the lock.
     if let Some(result) = host.stored_result(verified)? {
@@ -109,7 +110,8 @@ pub async fn join<H: Host>(
         host.holds().leaders.note_other(intent, host.now());
     }
     let permit = reserved.permit();
-    let (sign_request, Proposal { attempt, abandonments, .. }) = (permit.subject(), proposal);
+    let sign_request = permit.subject();
+    let Proposal { attempt, abandonments, .. } = proposal;
     check_inherited_attempts(host, sign_request, *attempt, abandonments)?;
     check_attempt(&host.attempts(intent)?, *attempt, sign_request, abandonments, host.bundle().roster())?;
     let conflicts =
@@ -122,7 +124,9 @@ pub async fn join<H: Host>(
     let share = host.share(record).await?;
     // A leader that has given up meanwhile would not answer in the session.
     host.check_deadline()?;
-    let (boot, bundle, pairings) = (host.boot().clone(), host.bundle(), host.pairings());
+    let boot = host.boot().clone();
+    let bundle = host.bundle();
+    let pairings = host.pairings();
     let presigned = proposal.pooled_presignature.as_ref().filter(|_| permit.subject().jobs().count() == 1).and_then(
         |pooled_presignature| {
             let scope = PoolScope::new(record, bundle.ecdsa_engine(), &leader, &members);

@@ -55,7 +55,8 @@ pub async fn vote<H: Host>(
     pending: PendingVote<H>,
 ) -> Result<VoteOutcome, Refusal> {
     let PendingVote { body, _guard } = pending;
-    let (intent, origin) = (verified.intent(), IntentSender::Peer(leader));
+    let intent = verified.intent();
+    let origin = IntentSender::Peer(leader);
     let received_at = host.received_at();
     let admitted = admit_locally(host, verified.clone(), key.as_ref(), &host.bundle());
     let checked_vote = match admitted.and_then(|permit| check_vote_request(permit, body, host.name(), received_at)) {

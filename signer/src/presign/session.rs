@@ -92,8 +92,10 @@ impl PresignSession {
         let seeds: Vec<_> = (0..count).map(|_| Seed::random(rng)).collect();
         let handshake = pairing::handshake(&pairings, (&record, engine), &members, now, rng);
         let own_commitments = seeds.iter().map(|seed| seed.commitment(members.me())).collect();
-        let (commitments, finished_members) = (BTreeMap::from([(members.me(), own_commitments)]), BTreeSet::new());
-        let (refill, stage) = (Some(refill), Stage::Committing { early_messages: BTreeMap::new() });
+        let commitments = BTreeMap::from([(members.me(), own_commitments)]);
+        let finished_members = BTreeSet::new();
+        let refill = Some(refill);
+        let stage = Stage::Committing { early_messages: BTreeMap::new() };
         let this = Self {
             record,
             share,
@@ -171,7 +173,8 @@ impl PresignSession {
         message: Message,
         rng: &mut R,
     ) -> Result<Actions, SessionError> {
-        let (is_leader, out_of_turn) = (self.is_leader(), self.violation(from, "message out of turn"));
+        let is_leader = self.is_leader();
+        let out_of_turn = self.violation(from, "message out of turn");
         match (message, &mut self.stage) {
             (Message::Abort(reason), _) => Err(SessionError::aborted(from, &reason)),
             (Message::Commitments { about, list }, Stage::Committing { .. }) => {
@@ -194,8 +197,8 @@ impl PresignSession {
                 match machine.message(&self.share, party, &bytes, rng).map_err(SessionError::Fault)? {
                     Progress::Wait(out) => Ok(self.members.wrap_protocol_messages(echo, out)),
                     Progress::Done(out, presignatures) => {
-                        let (actions, seeds) =
-                            (self.members.wrap_protocol_messages(echo, out), std::mem::take(&mut self.seeds));
+                        let actions = self.members.wrap_protocol_messages(echo, out);
+                        let seeds = std::mem::take(&mut self.seeds);
                         let generated =
                             Presigned::from_batch(presignatures, self.record.scheme, seeds, &self.commitments);
                         self.stage = Stage::Pooling { generated: generated.map_err(SessionError::Fault)? };
@@ -231,7 +234,8 @@ impl PresignSession {
 
     fn broadcast_commitments(&self) -> Actions {
         let own_commitments = self.commitments.get(&self.members.me()).into_iter().flatten();
-        let (context, list) = (self.id(BTreeMap::new()).digest(), Vec::from_iter(own_commitments.map(|one| one.0)));
+        let context = self.id(BTreeMap::new()).digest();
+        let list = Vec::from_iter(own_commitments.map(|one| one.0));
         let offer = |to| self.handshake.as_ref().map(|handshake| handshake.offer(to)).unwrap_or_default();
         self.members.send_each(|to| Message::commitments(context, list.clone(), offer(to)))
     }
@@ -244,7 +248,8 @@ impl PresignSession {
         let hash = |list: &[Digest]| list.iter().fold(TaggedHash::new("tally/v1/seeds"), |h, one| h.field(&one.0));
         let nonces = self.commitments.iter().map(|(party, list)| (*party, hash(list).finish().0)).collect();
         let echo = wire::echo(&nonces);
-        let (session, handshake) = (self.id(nonces), self.handshake.take());
+        let session = self.id(nonces);
+        let handshake = self.handshake.take();
         let started = BatchOffline::start(&self.share, &self.signers, session, self.count, handshake, rng);
         let (machine, out) = started.map_err(SessionError::Fault)?;
         let mut actions = self.members.wrap_protocol_messages(&echo, out);

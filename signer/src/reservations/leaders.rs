@@ -44,7 +44,8 @@ impl Leaders {
     }
 
     fn update(&self, intent: &Intent, change: impl FnOnce(Option<Leadership>) -> Leadership) {
-        let (mut pairs, pair) = (self.0.lock(), pair(intent));
+        let mut pairs = self.0.lock();
+        let pair = pair(intent);
         let leadership = change(pairs.remove(&pair));
         if pairs.len() >= PAIRS_MAX {
             pairs.clear();

@@ -82,7 +82,8 @@ mod tests {
 
     #[test]
     fn reservations_of_others_within_the_window_are_counted_once() {
-        let (limit, bucket) = (LimitId::parse("day").unwrap(), BucketId(Digest([1; 32])));
+        let limit = LimitId::parse("day").unwrap();
+        let bucket = BucketId(Digest([1; 32]));
         let charge = Charge { limit, bucket, max: 100, window_ms: HOUR_MS, amount: 30 };
         let ledger = |voted| BucketLedger::new(UnixMillis(0), voted);
         let long_ago = AT.minus(horizon_ms(HOUR_MS));

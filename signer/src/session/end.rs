@@ -46,7 +46,8 @@ pub fn end(
     others: Vec<NodeName>,
     conflicts: Vec<BucketConflict>,
 ) -> impl Future<Output = FailedSession> {
-    let (ban, excluded) = (failure.ban(), failure.excluded());
+    let ban = failure.ban();
+    let excluded = failure.excluded();
     if let Some(ban) = &ban {
         exit.ban(ban.clone());
     }

@@ -42,7 +42,8 @@ impl Report {
             return Ok(Self::default());
         };
         let holders = KeyCertificate::decode(holders.as_slice()).map_err(|_| Reason::Tampered)?;
-        let (mut last, mut prepared) = (holders.unverified_record().ok_or(Reason::Tampered)?.epoch, None);
+        let mut last = holders.unverified_record().ok_or(Reason::Tampered)?.epoch;
+        let mut prepared = None;
         let mut active = EpochCertificate { holders, votes: Vec::new() };
         for row in store.key_epochs(key)? {
             match row.state {
@@ -147,7 +148,8 @@ impl ChangeShares {
     /// `PARAMETER_RANGE`.
     pub fn members(&self, proposal: &Proposal, me: &NodeName, now: UnixMillis) -> Result<Members, Refusal> {
         self.check_epoch_number(proposal.epoch, now)?;
-        let (Proposal { dealers, leader, .. }, mut names) = (proposal, self.holders().to_vec());
+        let Proposal { dealers, leader, .. } = proposal;
+        let mut names = self.holders().to_vec();
         names.extend(dealers.iter().filter(|dealer| !self.holders().contains(dealer)).cloned());
         names.extend((!names.contains(leader)).then(|| leader.clone()));
         let is_valid = dealers.is_superset(&self.staying_dealers())

@@ -103,7 +103,8 @@ impl SharesSession {
     /// Accepts the encrypted share, and returns the action that stores it.
     pub fn on_sealed(&mut self, sealed_share: Vec<u8>, now: UnixMillis) -> Vec<Action<PreparedRecord>> {
         let Stage::Storing(record) = &self.stage else { return Vec::new() };
-        let (intent, from) = (self.start.permit.intent(), self.start.permit.operation().from.epoch);
+        let intent = self.start.permit.intent();
+        let from = self.start.permit.operation().from.epoch;
         let write = EpochWrite::Prepare {
             active_epoch: from,
             request: intent.request_id,
@@ -141,7 +142,8 @@ impl SharesSession {
 
     fn on_message<R: CryptoRng>(&mut self, party: PartyIndex, message: Message, rng: &mut R) -> Actions {
         let Some(from) = self.start.members.name(party) else { return Ok(Vec::new()) };
-        let (awaits_record, own_echo) = (self.awaits_record_from(party), wire::echo(&self.hellos));
+        let awaits_record = self.awaits_record_from(party);
+        let own_echo = wire::echo(&self.hellos);
         match (&mut self.stage, message) {
             (_, Message::Abort(reason)) => {
                 Err(SessionError::PeerAborted { from, reason: reason.chars().take(32).collect() })
@@ -181,7 +183,8 @@ impl SharesSession {
     }
 
     fn deal<R: CryptoRng>(&mut self, rng: &mut R) -> Actions {
-        let (share, session) = (self.start.share.take(), self.start.session(self.hellos.clone()));
+        let share = self.start.share.take();
+        let session = self.start.session(self.hellos.clone());
         let SharesInputs { permit, proposal, members, .. } = &self.start;
         let plan = permit.operation().plan(proposal, members);
         let (machine, out) =
@@ -209,7 +212,8 @@ impl SharesSession {
             ..operation.from.clone()
         };
         let id = SealingKeyId::derive(&record.name, record.epoch, &record.request_id);
-        let (aad, share) = (record.share_aad(&self.start.boot.node), output.share.to_bytes()?);
+        let aad = record.share_aad(&self.start.boot.node);
+        let share = output.share.to_bytes()?;
         self.stage = Stage::Storing(Box::new(record.clone()));
         Ok(Action::Seal(Box::new(SealRequest { id, aad, record, share })))
     }

@@ -78,7 +78,8 @@ impl ClearedPermit<ChangeShares> {
         mut responses: BTreeMap<NodeName, SignedEpochVote>,
         roster: &Roster,
     ) -> Result<CertifiedEpoch, Refusal> {
-        let (expected, bytes) = (self.epoch_vote(record), record.to_bytes());
+        let expected = self.epoch_vote(record);
+        let bytes = record.to_bytes();
         responses.retain(|node, SignedEpochVote { vote, record_signature }| {
             let signs_record = |signed: &SignedMessage| {
                 signed.open(KEY_TYPE, roster).is_ok_and(|(by, body)| by.node == *node && body == bytes)
@@ -168,7 +169,8 @@ impl CertifiedEpoch {
         if active.transpose().map_err(|_| Reason::Tampered)?.is_some_and(|active| active.epoch >= record.epoch) {
             return Ok(None);
         }
-        let (holders, tenant) = (certificate.holders.encode_to_vec(), record.tenant.clone());
+        let holders = certificate.holders.encode_to_vec();
+        let tenant = record.tenant.clone();
         let switch = EpochWrite::Switch { key_certificate: holders, certificate: certificate.encode_to_vec(), at };
         let mut writes = vec![Write::Epoch(Box::new(record), switch)];
         let Some(vote) = certificate.unverified_vote() else {

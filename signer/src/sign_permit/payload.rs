@@ -22,7 +22,8 @@ pub(crate) fn for_threshold_key(edition: Edition, intent: &Intent, record: &KeyR
         return Err(refusal(ChainError::Trial));
     }
     let receiving_paths = receiving_paths(edition, intent)?;
-    let (public_key, account) = (record.public_key.clone(), intent.path.clone());
+    let public_key = record.public_key.clone();
+    let account = intent.path.clone();
     let wallet = Wallet { scheme: record.scheme, public_key, chain_code: Some(record.chain_code), account };
     if let PayloadKind::Wallet(kind) = kind {
         return for_wallet(edition, kind, intent, &wallet, &receiving_paths);
@@ -45,7 +46,8 @@ pub(crate) fn for_hsm_key(edition: Edition, intent: &Intent, record: &HsmKeyReco
     if !intent.path.is_root() {
         return Err(refusal(ChainError::HsmPath));
     }
-    let (receiving_paths, wallet) = (receiving_paths(edition, intent)?, Wallet::from_hsm_key(public_key));
+    let receiving_paths = receiving_paths(edition, intent)?;
+    let wallet = Wallet::from_hsm_key(public_key);
     if let PayloadKind::Wallet(kind) = kind {
         let other_scheme = || refusal(ChainError::WalletScheme { main: kind.spec().family.spec().main });
         return for_wallet(edition, kind, intent, &wallet.ok_or_else(other_scheme)?, &receiving_paths);

@@ -66,7 +66,8 @@ impl OwnVote {
 /// It then promises never to release one for this attempt.
 pub(crate) fn failure(inputs: &SignInputs, error: &SessionError, must_abandon: bool, now: UnixMillis) -> Failure {
     let SignInputs { reserved, boot, members, attempt, .. } = inputs;
-    let (record, intent) = (reserved.permit().subject().record(), reserved.permit().subject().intent());
+    let record = reserved.permit().subject().record();
+    let intent = reserved.permit().subject().intent();
     let mut batch = failed_check_batch(error, &record.name, record.epoch, members, boot, now);
     if must_abandon {
         let abandonment =
@@ -100,7 +101,8 @@ pub(crate) fn context_digest(inputs: &SignInputs, presignature: Option<Digest>) 
 
 pub(super) fn context(inputs: &SignInputs, nonces: BTreeMap<PartyIndex, [u8; 32]>) -> SessionContext {
     let sign_request = inputs.reserved.permit().subject();
-    let (intent, record) = (sign_request.intent(), sign_request.record());
+    let intent = sign_request.intent();
+    let record = sign_request.record();
     SessionContext {
         protocol: Protocol::Sign,
         scheme: record.scheme,
@@ -126,7 +128,8 @@ pub(super) fn context(inputs: &SignInputs, nonces: BTreeMap<PartyIndex, [u8; 32]
 /// With the native ECDSA engine, it also covers the key record's transcript. Two honest signers whose shares come from
 /// different sharings would otherwise fail each other's checks, and ban each other.
 fn decision_digest(SignInputs { reserved, bundle, .. }: &SignInputs) -> Digest {
-    let (permit, record) = (reserved.permit(), reserved.permit().subject().record());
+    let permit = reserved.permit();
+    let record = reserved.permit().subject().record();
     let hash = TaggedHash::new("tally/v1/decision").field(&permit.bundle().0).field(permit.rule().as_bytes());
     let is_native = bundle.ecdsa_engine().for_scheme(record.scheme) == Some(EcdsaEngine::Native);
     match reserved.reservations().map(|reservations| reservations.to_bytes()) {

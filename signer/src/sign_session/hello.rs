@@ -51,7 +51,8 @@ impl Hellos {
 
     /// Begins a session with a presignature from the pool, and returns this node's hellos.
     pub(super) fn pooled(inputs: &SignInputs, presigned: Presigned) -> (Self, Actions) {
-        let (seed, context) = (presigned.opening(), context_digest(inputs, Some(presigned.binding())));
+        let seed = presigned.opening();
+        let context = context_digest(inputs, Some(presigned.binding()));
         Self::send(inputs, seed, context, Source::Pool { presigned, nonce_openings: BTreeMap::new() })
     }
 
@@ -97,7 +98,8 @@ impl SignSession {
         if hellos.nonces.len() < self.start.signers.len() {
             return Ok(Vec::new());
         }
-        let (echo, session) = (wire::echo(&hellos.nonces), context(&self.start, hellos.nonces.clone()).id());
+        let echo = wire::echo(&hellos.nonces);
+        let session = context(&self.start, hellos.nonces.clone()).id();
         match std::mem::replace(&mut hellos.source, Source::Session { handshake: None }) {
             Source::Pool { presigned, nonce_openings } => {
                 // Members need not compare the hellos that they received, because only one seed and one nonce point

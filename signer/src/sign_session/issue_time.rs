@@ -73,7 +73,8 @@ impl SignSession {
         let OwnVote { body, signed_vote, batch } =
             OwnVote::new(&self.start, presignatures.binding(), session, from_pool, now);
         // Voters are asked while the vote is being written; their answers wait until it is durable.
-        let (vote_requests, id) = (self.request_votes(&body), self.persist_id());
+        let vote_requests = self.request_votes(&body);
+        let id = self.persist_id();
         self.stage = Stage::PersistingVote { id, body, signed_vote, presignatures };
         vote_requests.into_iter().chain([Action::Persist { id, batch }]).collect()
     }

@@ -64,10 +64,13 @@ impl CertifiedKey {
     }
 
     fn write(&self, reported: &SyncedKeyName, at: UnixMillis) -> (Write, EventBody) {
-        let (name, record) = (reported.name.clone(), reported.record.clone());
+        let name = reported.name.clone();
+        let record = reported.record.clone();
         match self {
             Self::Threshold(key, signed) => {
-                let (request, certificate, sealed_share) = (key.request_id, signed.encode_to_vec(), Vec::new());
+                let request = key.request_id;
+                let certificate = signed.encode_to_vec();
+                let sealed_share = Vec::new();
                 let write = Write::PutKey { name, request, record, certificate, sealed_share, at };
                 (write, EventBody::KeyActive { certificate: signed.clone() })
             }
@@ -111,10 +114,12 @@ fn unresolved_reports(store: &dyn Store, name: &KeyName) -> Result<Vec<SyncedKey
 
 /// Stores the keys that these sync sources prove.
 pub(super) async fn resolve(host: &impl SyncHost, sync_sources: &BTreeSet<NodeName>) -> Result<(), Refusal> {
-    let (bundle, mut after) = (host.bundle(), None);
+    let bundle = host.bundle();
+    let mut after = None;
     loop {
         let mut names = host.read(|store| store.list_names(after.as_ref(), NAMES_PER_BATCH))?;
-        let (mut batch, mut keys) = (WriteBatch::default(), Vec::new());
+        let mut batch = WriteBatch::default();
+        let mut keys = Vec::new();
         for name in &names {
             let mut reported = host.read(|store| unresolved_reports(store, name))?;
             reported

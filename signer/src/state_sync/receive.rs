@@ -101,7 +101,8 @@ fn writes(page: Page, progress: SyncSourceRow, bundle: &Bundle, latest_allowed: 
         writes.push(StateSyncWrite::PrunedBefore(BucketId(Digest::from_slice(&bucket.bucket)?), pruned_before));
     }
     for KeyEntry { name, record, certificate, intent } in page.names {
-        let (name, sync_source) = (KeyName::parse(&name).ok()?, progress.sync_source.clone());
+        let name = KeyName::parse(&name).ok()?;
+        let sync_source = progress.sync_source.clone();
         writes.push(StateSyncWrite::Name(SyncedKeyName { name, sync_source, record, certificate, intent }));
     }
     let bucket_names = page.buckets.into_iter().filter_map(named_bucket).map(Write::NameBucket);

@@ -189,7 +189,8 @@ fn fill<R, M: Message>(
     rows: Vec<R>,
     encode: impl Fn(&R) -> Result<Option<M>, Refusal>,
 ) -> Result<Option<R>, Refusal> {
-    let (mut bytes, mut last) = (0, None);
+    let mut bytes = 0;
+    let mut last = None;
     for row in rows {
         page.extend(encode(&row)?.inspect(|encoded| bytes += encoded.encoded_len()));
         last = Some(row);
@@ -214,7 +215,8 @@ fn fill_sorted<K: Ord>(
 /// Returns the state of a request that a new machine must respect: its intent, completion, last attempt, and any
 /// rejection or cancellation. A request ID that this node has only refused does not bind other nodes.
 fn request_state(store: &dyn Store, row: &RequestIdRow) -> Result<Option<InheritedRequest>, Refusal> {
-    let (tenant, request) = (&row.tenant, &row.request);
+    let tenant = &row.tenant;
+    let request = &row.request;
     let mut inherited =
         InheritedRequest { completed: row.completed, ..InheritedRequest::new(tenant.clone(), *request, row.intent) };
     if row.completed {

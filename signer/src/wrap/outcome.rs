@@ -67,7 +67,8 @@ impl WrapInProgress {
     }
 
     fn finish(self, wrapped: Vec<u8>, wrapped_digest: Digest) -> WrapOutcome {
-        let (task, version) = (self.work.task(), self.label.number.0);
+        let task = self.work.task();
+        let version = self.label.number.0;
         let result = WrapResult { wrapped, version, rule: task.rule.clone(), home: task.home.to_string() };
         WrapOutcome { result: result.encode_to_vec(), wrapped_digest, in_progress: self }
     }

@@ -44,7 +44,8 @@ fn searches_all() -> bool {
 }
 
 fn assert_safe(shipped: &Shipped, bounds: Bounds) {
-    let (model, mut violated) = (Model::new(shipped, bounds, &[]), None);
+    let model = Model::new(shipped, bounds, &[]);
+    let mut violated = None;
     let found = model.search(|transition| {
         violated = model.violated(&ALL, transition);
         violated.is_some()
@@ -55,7 +56,8 @@ fn assert_safe(shipped: &Shipped, bounds: Bounds) {
 
 #[test]
 fn invariants_hold_with_three_honest_nodes() {
-    let (shipped, presignature) = (Shipped::new(), Some((0, 1)));
+    let shipped = Shipped::new();
+    let presignature = Some((0, 1));
     assert_safe(&shipped, Bounds { attempts: 1, presignature, ..HONEST });
     if searches_all() {
         assert_safe(&shipped, Bounds { intents: 2, ..HONEST });

@@ -136,7 +136,8 @@ impl<'a> Model<'a> {
 
     /// The steps of `member::join`, up to the member's vote.
     fn join(&self, steps: &mut Steps, state: &State, node: Node, intent: u8) {
-        let (me, promises) = (state[node as usize], self.promises(state));
+        let me = state[node as usize];
+        let promises = self.promises(state);
         let has_presignature = me.has_presignature && self.bounds.presignature.is_some_and(|pair| pair.1 == node);
         for &vote in &self.votes {
             if vote.intent != intent || !vote.has_signer(node) || (vote.nonce != Nonce::Fresh && !has_presignature) {
@@ -164,7 +165,8 @@ impl<'a> Model<'a> {
     }
 
     fn continue_attempt(&self, steps: &mut Steps, state: &State, node: Node, vote: Vote) {
-        let (me, peer) = (state[node as usize], vote.peer_of(node));
+        let me = state[node as usize];
+        let peer = vote.peer_of(node);
         let stopped = Machine { running: None, ..me };
         steps.push((Step::Stops, stopped));
         let has_peer_partial = self.bounds.is_malicious(peer) || state[peer as usize].has_released(vote);

@@ -50,7 +50,8 @@ impl Model<'_> {
     /// A leader that finds an invalid partial signature leaves that attempt out, and asks again. It may then get any
     /// of the `lists` of reports.
     fn decisions(&self, lists: &[Vec<Report>]) -> Vec<Recovery> {
-        let (mut decisions, mut open) = (Vec::new(), vec![Vec::new()]);
+        let mut decisions = Vec::new();
+        let mut open = vec![Vec::new()];
         while let Some(uncombinable) = open.pop() {
             let mut found = Vec::new();
             for decision in lists.iter().map(|reports| self.shipped.next_action(reports, &uncombinable)) {

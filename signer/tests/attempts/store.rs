@@ -55,7 +55,9 @@ impl Shipped {
 
     fn write(&self, node: Node, change: Change) -> Write {
         let intent = self.request(0).intent();
-        let (tenant, request, boot) = (intent.tenant.clone(), intent.request_id, self.boot(node));
+        let tenant = intent.tenant.clone();
+        let request = intent.request_id;
+        let boot = self.boot(node);
         let only_write = |batch: WriteBatch| <[Write; 1]>::try_from(batch.writes).map(|[write]| write).unwrap();
         match change {
             Change::ReserveId(intent) => Write::ReserveId(self.reserved_id(intent)),

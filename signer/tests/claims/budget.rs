@@ -66,7 +66,8 @@ proptest! {
         let mut now = NOW;
         for event in events {
             now = now.plus(event.elapsed_ms);
-            let (by, charge) = (claimant(event.by), charge(max, WINDOW, event.amount));
+            let by = claimant(event.by);
+            let charge = charge(max, WINDOW, event.amount);
             let excluded: Vec<_> = event.excluded.iter().map(|(from, units)| range(*from, from + units)).collect();
             prop_assert!(budget.is_valid_for(&charge, now));
             budget.advance(&ledger, now);

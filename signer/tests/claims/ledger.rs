@@ -23,7 +23,8 @@ fn vote(
 
 #[test]
 fn unit_is_reserved_once_per_horizon_regardless_of_issue_order() {
-    let (mine, theirs) = (reservation(10, WINDOW, &[(0, 4)]), reservation(10, WINDOW, &[(3, 6)]));
+    let mine = reservation(10, WINDOW, &[(0, 4)]);
+    let theirs = reservation(10, WINDOW, &[(3, 6)]);
     let horizon = horizon_ms(WINDOW);
     for (after, outcome) in [
         (0, Err(ReservationConflict::Overlap(range(0, 4)))),
@@ -79,8 +80,9 @@ fn the_same_request_id_with_another_tenant_or_intent_is_another_claimant() {
     let mut ledger = BucketLedger::default();
     let reservation = reservation(10, WINDOW, &[(0, 4)]);
     vote(&mut ledger, 1, &reservation, NOW).unwrap();
-    let (acme, globex, request) =
-        (Tenant::parse("acme").unwrap(), Tenant::parse("globex").unwrap(), claimant(1).request);
+    let acme = Tenant::parse("acme").unwrap();
+    let globex = Tenant::parse("globex").unwrap();
+    let request = claimant(1).request;
     for (tenant, intent) in [(&globex, 0), (&acme, 1)] {
         let other = Claimant::of_intent(tenant, request, &Digest([intent; 32]));
         assert_eq!(ledger.evaluate(&other, &reservation, NOW), Err(ReservationConflict::Overlap(range(0, 4))));
@@ -147,7 +149,8 @@ fn voter_whose_clock_ran_ahead_refuses_until_time_catches_up() {
     let result = ledger.evaluate(&claimant(3), &mine, NOW.plus(1_000));
     assert_eq!(result, Err(ReservationConflict::Pruned), "today's conflicts can no longer be checked");
 
-    let (elsewhere, again) = (reservation(10, WINDOW, &[(5, 6)]), ledger.pruned_before().plus(horizon_ms(WINDOW)));
+    let elsewhere = reservation(10, WINDOW, &[(5, 6)]);
+    let again = ledger.pruned_before().plus(horizon_ms(WINDOW));
     assert_eq!(ledger.evaluate(&claimant(3), &elsewhere, again.minus(1)), Err(ReservationConflict::Pruned));
     assert!(ledger.evaluate(&claimant(3), &elsewhere, again).is_ok(), "time has caught up");
 }
@@ -162,7 +165,8 @@ proptest! {
         result in proptest::collection::vec((0u64..90_000, -6_000i64..=6_000, 0u8..6, 0u128..6, 1u128..4), 1..60),
         window in prop_oneof![Just(10_000u64), Just(60_000)],
     ) {
-        let (mut pruning, mut perfect) = (BucketLedger::default(), BucketLedger::default());
+        let mut pruning = BucketLedger::default();
+        let mut perfect = BucketLedger::default();
         let mut now = NOW;
         let mut pruned = 0;
         let tolerance = i64::try_from(ISSUED_AT_TOLERANCE_MS + CLOCK_TOLERANCE_MS).unwrap();
@@ -171,7 +175,8 @@ proptest! {
             let issued_at = UnixMillis(now.0.checked_add_signed(skew).unwrap());
             prop_assert!(skew.abs() <= tolerance);
             let reservation = reservation(10, window, &[(from, from + units)]);
-            let (a, b) = (pruning.evaluate(&claimant(n), &reservation, issued_at), perfect.evaluate(&claimant(n), &reservation, issued_at));
+            let a = pruning.evaluate(&claimant(n), &reservation, issued_at);
+            let b = perfect.evaluate(&claimant(n), &reservation, issued_at);
             prop_assert_ne!(&a, &Err(ReservationConflict::Pruned));
             // The perfect voter still counts the same request's old reservations against it, which harms only that
             // request.

@@ -138,7 +138,8 @@ fn leaders_start_in_different_parts_of_a_bucket_and_then_search_all_of_it() {
 
 #[test]
 fn temporarily_held_ranges_block_only_the_current_placement() {
-    let (budget_search, empty) = (budget_search(), BucketLedger::default());
+    let budget_search = budget_search();
+    let empty = BucketLedger::default();
     assert!(placed_with_holds(&budget_search, &empty, &[range(0, 995)], 1).is_err());
     assert_eq!(placed(&budget_search, &empty, 1), [range(0, 10)]);
 }

@@ -137,7 +137,8 @@ proptest! {
     /// may differ only in which of several conflicting ranges it names.
     #[test]
     fn reservation_memory_matches_a_full_scan(requests in any_requests(), window in prop_oneof![Just(5_000u64), Just(60_000)]) {
-        let (mut ledger, mut reference) = (BucketLedger::default(), Reference::default());
+        let mut ledger = BucketLedger::default();
+        let mut reference = Reference::default();
         let mut now = NOW;
         for (i, request) in requests.iter().enumerate() {
             now = now.plus(request.elapsed_ms);

@@ -37,7 +37,8 @@ fn node(machine: usize) -> RosterNode {
 
 /// A roster of `n` machines and those after it. In each step the first `gone` leave, and `come` new ones join.
 fn rosters(n: usize, (faulty, restored): (u8, u8), steps: &[(usize, usize)]) -> Vec<Roster> {
-    let (tolerance, mut unused) = (Tolerance { faulty, restored }, n..MACHINES);
+    let tolerance = Tolerance { faulty, restored };
+    let mut unused = n..MACHINES;
     let mut all = vec![Roster::from_voters(ClusterId::parse("model").unwrap(), (0..n).map(node).collect(), tolerance)];
     for &(gone, come) in steps.iter().filter(|step| **step != (0, 0)) {
         let last = all.last().unwrap();
@@ -83,7 +84,8 @@ fn joiners(rosters: &[Roster], fault: Fault) -> Vec<Joiner> {
 /// behaviours.
 fn search(rosters: &[Roster], excludes: &'static [Set], fault: Fault) -> Result<usize, String> {
     let quorums: Vec<_> = rosters.iter().map(|roster| quorum_set(&Quorum::for_roster(roster))).collect();
-    let (joiners, sync_early) = (joiners(rosters, fault), fault == Fault::ToldTooEarly);
+    let joiners = joiners(rosters, fault);
+    let sync_early = fault == Fault::ToldTooEarly;
     let model = Model { quorums: quorums.clone(), joiners, excludes, malicious: 0, restored: None, sync_early };
     let Tolerance { faulty, restored } = rosters[0].tolerance;
     let (malicious_max, restores) = if rosters.len() > 2 { (faulty + restored, false) } else { (faulty, restored > 0) };
@@ -95,7 +97,8 @@ fn search(rosters: &[Roster], excludes: &'static [Set], fault: Fault) -> Result<
     let is_maximal = |malicious: &Set| fits(*malicious) && members(all & !malicious).all(|m| !fits(malicious | 1 << m));
     // Machines that the same bundles list are alike.
     let kind = |machine| quorums.iter().map(|quorum| has(quorum.of, machine)).collect::<Vec<_>>();
-    let (mut placements, mut states) = (BTreeSet::new(), 0);
+    let mut placements = BTreeSet::new();
+    let mut states = 0;
     for malicious in (0..=all).filter(is_maximal) {
         for restored in members(all & !malicious).map(|machine| restores.then_some(machine)) {
             if placements.insert((members(malicious).map(kind).collect::<Vec<_>>(), restored.map(kind))) {

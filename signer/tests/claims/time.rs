@@ -180,7 +180,9 @@ proptest! {
 #[test]
 fn random_scenarios_reach_the_limit() {
     let mut runner = TestRunner::deterministic();
-    let (mut full, mut reused, mut broken) = (0, 0, BTreeSet::new());
+    let mut full = 0;
+    let mut reused = 0;
+    let mut broken = BTreeSet::new();
     for _ in 0..600 {
         let events = events().new_tree(&mut runner).unwrap().current();
         for cluster in CLUSTERS {

@@ -69,7 +69,8 @@ fn row(approval: &Approval, envelope: &Envelope, w: &World) -> ApprovalRow {
 fn enough_approvals_permit_a_request_and_the_vote_names_the_approved_content() {
     let w = World::new();
     let intent = large(&w);
-    let (alice, bob) = (signed_approval(&w, &intent, "alice"), signed_approval(&w, &intent, "bob"));
+    let alice = signed_approval(&w, &intent, "alice");
+    let bob = signed_approval(&w, &intent, "bob");
     let missing = |verdicts: &[Envelope]| {
         let refusal = admit(&w, &intent, verdicts, NOW).unwrap_err();
         assert_eq!(refusal.reason, Reason::ApprovalsRequired);
@@ -99,7 +100,8 @@ fn s_2_2_13_one_invalid_approval_rejects_the_whole_proposed_set() {
     let w = World::new();
     let intent = large(&w);
     let good = |approver: &str| approval_of(&w, &intent, approver);
-    let (alice, bob) = (signed_approval(&w, &intent, "alice"), signed_approval(&w, &intent, "bob"));
+    let alice = signed_approval(&w, &intent, "alice");
+    let bob = signed_approval(&w, &intent, "bob");
     let other = Digest([9; 32]);
     use Reason::*;
     for (what, second, reason) in [

@@ -57,7 +57,8 @@ fn certificate_bytes_are_identical_on_every_node() {
 fn vote_with_a_mismatched_key_id_is_rejected() {
     let w = World::new();
     let honest = vote_by(&w.boots[1], &body(&w));
-    let (mut signed, mut certified) = (honest.clone(), honest.clone());
+    let mut signed = honest.clone();
+    let mut certified = honest.clone();
     signed.signed.as_mut().unwrap().signatures[0].key_id.push('0');
     certified.boot_cert.as_mut().unwrap().signatures[0].key_id.clear();
     for tampered in [signed, certified] {

@@ -35,7 +35,8 @@ fn key_signs_only_its_trial_until_the_bundle_has_its_identity() {
         assert_eq!(w.admit(&trial(&w)).unwrap().rule(), "trials");
         assert_eq!(w.admit(&w.note()).unwrap().rule(), "notes");
         // Another tenant learns nothing about the key or its ceremony.
-        let (client, tenant) = (ClientId::parse("stranger").unwrap(), Tenant::parse("other").unwrap());
+        let client = ClientId::parse("stranger").unwrap();
+        let tenant = Tenant::parse("other").unwrap();
         for intent in [w.payout(), trial(&w)] {
             let intent = Intent { client: client.clone(), tenant: tenant.clone(), ..intent };
             assert_eq!(w.admit(&intent).unwrap_err(), Reason::KeyNotFound.into());

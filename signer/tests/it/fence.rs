@@ -61,7 +61,8 @@ impl Peer {
         leaves: &[Digest],
         proof: Option<ConsistencyProof>,
     ) -> HeartbeatVerdict {
-        let (cert, (log, _)) = (cert(w, boot), log(w, leaves));
+        let cert = cert(w, boot);
+        let (log, _) = log(w, leaves);
         let heartbeat = HeartbeatContent { cert: &cert, earlier_starts: earlier, log: &log, proof: proof.as_ref() };
         self.record.evaluate(w.bundle.roster(), Some(self.last), Some(&self.head), &heartbeat)
     }
@@ -78,7 +79,9 @@ fn proof(from: u64, leaves: &[Digest]) -> Option<ConsistencyProof> {
 #[test]
 fn grown_log_must_extend_the_previously_seen_log() {
     let w = World::new();
-    let (boot, old, other) = (w.started(0, 5, 50), leaves(20, "old"), leaves(30, "other"));
+    let boot = w.started(0, 5, 50);
+    let old = leaves(20, "old");
+    let other = leaves(30, "other");
     let peer = Peer::of(&w, &boot, &old[..12]);
     assert_eq!(peer.evaluate(&w, &boot, &old, proof(12, &old)), HeartbeatVerdict::Consistent);
     assert_eq!(peer.evaluate(&w, &boot, &other, proof(12, &other)), HeartbeatVerdict::Fence(FenceReason::LogDiverged));
@@ -94,7 +97,8 @@ fn grown_log_must_extend_the_previously_seen_log() {
 #[test]
 fn log_must_not_shrink_while_its_proof_is_outstanding() {
     let w = World::new();
-    let (boot, log) = (w.started(0, 5, 50), leaves(30, "log"));
+    let boot = w.started(0, 5, 50);
+    let log = leaves(30, "log");
     let mut peer = Peer::of(&w, &boot, &log[..12]);
     peer.record.unproven_size = 20;
     assert_eq!(peer.evaluate(&w, &boot, &log[..20], proof(0, &log)), HeartbeatVerdict::Unproven);
@@ -108,7 +112,9 @@ fn log_must_not_shrink_while_its_proof_is_outstanding() {
 #[test]
 fn late_heartbeat_is_ignored_and_a_second_key_for_an_incarnation_is_fenced_as_a_copy() {
     let w = World::new();
-    let (fifth, sixth, seventh) = (w.started(0, 5, 50), w.started(0, 6, 60), w.started(0, 7, 70));
+    let fifth = w.started(0, 5, 50);
+    let sixth = w.started(0, 6, 60);
+    let seventh = w.started(0, 7, 70);
     let log = leaves(20, "log");
     let mut peer = Peer::of(&w, &fifth, &log[..12]);
     // The peer learns of the sixth incarnation only from the seventh.
@@ -125,7 +131,8 @@ fn late_heartbeat_is_ignored_and_a_second_key_for_an_incarnation_is_fenced_as_a_
     }
     // A restored node restarts until its incarnation exceeds any that the peer has seen. Its list of earlier starts
     // exposes it.
-    let (eighth, restored) = (w.started(0, 8, 99), w.started(0, 6, 98).start());
+    let eighth = w.started(0, 8, 99);
+    let restored = w.started(0, 6, 98).start();
     assert_eq!(
         peer.evaluate_with_starts(&w, &eighth, &[restored], &log, None),
         HeartbeatVerdict::Fence(FenceReason::EarlierStart)
@@ -139,7 +146,9 @@ fn late_heartbeat_is_ignored_and_a_second_key_for_an_incarnation_is_fenced_as_a_
 #[test]
 fn later_incarnation_must_have_the_log_entry_sent_with_the_last_vote() {
     let w = World::new();
-    let (fifth, sixth, log) = (w.started(0, 5, 50), w.started(0, 6, 60), leaves(20, "log"));
+    let fifth = w.started(0, 5, 50);
+    let sixth = w.started(0, 6, 60);
+    let log = leaves(20, "log");
     let mut peer = Peer::of(&w, &fifth, &log[..12]);
     let leaf = LastLogEntry { index: 14, hash: log[14] };
     peer.record.signed.entry = Some(leaf.sign(fifth.key(), fifth.cert()));
@@ -152,7 +161,9 @@ fn later_incarnation_must_have_the_log_entry_sent_with_the_last_vote() {
 #[test]
 fn node_stops_only_on_its_own_signature_over_state_that_it_lacks() {
     let w = World::new();
-    let (fifth, sixth, log_) = (w.started(0, 5, 50), w.started(0, 6, 60), leaves(20, "log"));
+    let fifth = w.started(0, 5, 50);
+    let sixth = w.started(0, 6, 60);
+    let log_ = leaves(20, "log");
     let own = |boot: &BootIdentity, has: &[Digest], signed: &SignedState| {
         let verified = signed.verify(&name(0), w.bundle.roster());
         let at = |n: u64| usize::try_from(n).unwrap();
@@ -172,7 +183,8 @@ fn node_stops_only_on_its_own_signature_over_state_that_it_lacks() {
     };
     assert_eq!(own(&fifth, &log_, &signed), None);
     assert_eq!(own(&sixth, &log_, &signed), None);
-    let (mut written_on, mut lost) = (log_[..10].to_vec(), log_[..14].to_vec());
+    let mut written_on = log_[..10].to_vec();
+    let mut lost = log_[..14].to_vec();
     written_on.extend(leaves(20, "new"));
     lost.extend(leaves(3, "new"));
     assert_eq!(own(&sixth, &written_on, &signed), Some(LostState::Entry(14)));
@@ -199,7 +211,9 @@ fn node_stops_only_on_its_own_signature_over_state_that_it_lacks() {
 #[test]
 fn restored_node_resumes_once_accepted_by_the_peers_ahead_of_it_or_a_majority() {
     let peer = |ahead, has_accepted| PeerRecord { has_seen_lost_state: ahead, has_accepted, ..PeerRecord::default() };
-    let (ahead, has_accepted, silent) = (peer(true, false), peer(false, true), peer(false, false));
+    let ahead = peer(true, false);
+    let has_accepted = peer(false, true);
+    let silent = peer(false, false);
     let may = |peers: &[&PeerRecord]| may_resume(peers.iter().copied(), peers.len() + 1);
     assert!(may(&[&silent, &silent]) && may(&[&has_accepted, &has_accepted]) && may(&[&ahead, &has_accepted]));
     assert!(!may(&[&ahead, &silent]) && !may(&[&ahead, &has_accepted, &silent, &silent]));
@@ -209,7 +223,8 @@ fn restored_node_resumes_once_accepted_by_the_peers_ahead_of_it_or_a_majority() 
 #[test]
 fn operator_acceptance_records_the_log_size_and_starts_seen() {
     let w = World::new();
-    let (fifth, log) = (w.started(0, 5, 50), leaves(20, "log"));
+    let fifth = w.started(0, 5, 50);
+    let log = leaves(20, "log");
     let mut peer = Peer::of(&w, &fifth, &log[..12]);
     let accepted = |peer: &Peer| peer.record.acceptance(&name(0), Some(&peer.head), NOW);
     assert_eq!((accepted(&peer).entries_seen, accepted(&peer).starts), (12, vec![fifth.start()]));

@@ -189,7 +189,8 @@ fn freeze_is_stored_with_its_signed_message_and_audit_log_entry() {
 #[test]
 fn node_votes_to_unfreeze_only_known_freezes_of_the_requested_scope() {
     let w = World::new();
-    let (one, all) = (frozen(&w, 1, 7, &notes()), frozen(&w, 1, 8, &Scope::All));
+    let one = frozen(&w, 1, 7, &notes());
+    let all = frozen(&w, 1, 8, &Scope::All);
     let mut freezes = freezes_of(&[&one, &all]);
     let permit = lift(&w, &unfreeze_intent(&w, &notes(), &[&one.name()]), &freezes).unwrap();
     assert_eq!((permit.rule(), &permit.operation().scope), ("go-on", &notes()));
@@ -223,7 +224,8 @@ fn node_votes_to_unfreeze_only_known_freezes_of_the_requested_scope() {
 fn majority_of_unfreeze_votes_permanently_lifts_only_the_named_freezes() {
     let w = World::new();
     let key = KeyName::parse("notes").unwrap();
-    let (first, second) = (frozen(&w, 1, 7, &notes()), frozen(&w, 1, 8, &notes()));
+    let first = frozen(&w, 1, 7, &notes());
+    let second = frozen(&w, 1, 8, &notes());
     let mut freezes = freezes_of(&[&first, &second]);
     let intent = unfreeze_intent(&w, &notes(), &[&first.name()]);
     let permit = lift(&w, &intent, &freezes).unwrap().start_uncharged().unwrap();

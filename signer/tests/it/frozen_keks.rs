@@ -26,7 +26,8 @@ fn call(
     before: Option<&[u8]>,
     freezes: &Freezes,
 ) -> Result<Permit<WrapOperation>, Refusal> {
-    let (record, versions) = (vault(), two_versions());
+    let record = vault();
+    let versions = two_versions();
     let kek = KekView { record: &record, state: KeyState::Active, versions: &versions, freezes };
     admit_wrap(verified(w, intent), kek, attached, before, &name(0), &w.bundle, NOW)
 }
@@ -38,7 +39,8 @@ fn change(
     state: KekState,
     freezes: &Freezes,
 ) -> Result<Permit<PlannedKekChange>, Refusal> {
-    let (record, versions) = (vault(), [version(1, state)]);
+    let record = vault();
+    let versions = [version(1, state)];
     let kek = KekView { record: &record, state: KeyState::Active, versions: &versions, freezes };
     let intent = change_intent(w, &KekSpec::Change(change));
     admit_change_kek(verified(w, &intent), kek, HOUR, &name(0), &w.bundle, NOW)
@@ -46,7 +48,8 @@ fn change(
 
 /// Every change, with the state in which it is requested.
 fn changes() -> [(KekChange, KekState); 6] {
-    let (n, at) = (KekNumber(1), NOW.plus(HOUR));
+    let n = KekNumber(1);
+    let at = NOW.plus(HOUR);
     [
         (KekChange::Rotate, KekState::Enabled),
         (KekChange::Disable(n), KekState::Enabled),
@@ -72,7 +75,8 @@ fn calls() -> Vec<(WrapCall, AttachedData)> {
 #[test]
 fn every_use_or_change_of_a_frozen_kek_is_refused_before_policy_evaluation() {
     let w = World::new();
-    let (of_it, of_all) = (frozen(&w, 1, 7, &vault_scope()), frozen(&w, 2, 8, &Scope::All));
+    let of_it = frozen(&w, 1, 7, &vault_scope());
+    let of_all = frozen(&w, 2, 8, &Scope::All);
     let of_another = freezes_of(&[&frozen(&w, 1, 9, &notes())]);
     let create = change_intent(&w, &KekSpec::Create { home: name(0) });
     let creates = |freezes: &Freezes| {
@@ -112,7 +116,9 @@ fn every_use_or_change_of_a_frozen_kek_is_refused_before_policy_evaluation() {
 #[test]
 fn no_write_batch_of_a_frozen_kek_is_committed() {
     let w = World::new();
-    let (none, boot, kek) = (Freezes::default(), &w.boots[0], vault().name);
+    let none = Freezes::default();
+    let boot = &w.boots[0];
+    let kek = vault().name;
     let assert_guarded = |batch: &WriteBatch| {
         let of_kek = |write: &Write| matches!(write, Write::Freeze(FreezeWrite::NotFrozen { key }) if *key == kek);
         assert_eq!(batch.writes.iter().filter(|write| of_kek(write)).count(), 1, "{batch:?}");

@@ -184,7 +184,8 @@ fn session_vote(w: &World, signers: &[usize]) -> VoteBody {
     let permit = w.admit_charged(&w.note(), home.work().charges()).unwrap();
     let reserved =
         tally_signer::reservations::attach_reservations(permit, Some(reservations(home.work(), 0, NOW)), NOW).unwrap();
-    let (nonce, session) = (Digest([1; 32]), Digest([2; 32]));
+    let nonce = Digest([1; 32]);
+    let session = Digest([2; 32]);
     let signers = signers.iter().map(|i| name(*i)).collect();
     vote_body(&reserved, &SessionBinding { attempt: Attempt(1), signers, nonce_binding: nonce, session })
 }
@@ -220,7 +221,8 @@ fn s_3_19_votes_for_one_operation_kind_are_invalid_for_the_other() {
 fn two_votes_for_one_limit_unit_prove_double_voting_for_any_operation() {
     let w = world();
     let roster = w.bundle.roster();
-    let (home_vote, session) = (reserved(&w, 2, 1, 0).body().clone(), session_vote(&w, &[0, 1]));
+    let home_vote = reserved(&w, 2, 1, 0).body().clone();
+    let session = session_vote(&w, &[0, 1]);
     let bucket = permit(&w, 1).work().charges()[0].bucket;
     let requests = [RequestId([2; 16]), RequestId([1; 16])];
     let proof = prove_double_vote(&vote_by(&w, 2, &home_vote), &vote_by(&w, 2, &session), roster);
@@ -234,7 +236,8 @@ fn two_votes_for_one_limit_unit_prove_double_voting_for_any_operation() {
 fn kek_voter_trusts_the_home_node_only_for_facts_absent_from_the_intent() {
     let w = world();
     let admit = |call: WrapCall, bytes, version| {
-        let (intent, freezes) = (wrap_intent(&w, call), Freezes::default());
+        let intent = wrap_intent(&w, call);
+        let freezes = Freezes::default();
         let home_facts = FactsFromHome { bytes, version: KekNumber(version) };
         admit_wrap_as_voter(&verified(&w, &intent), (&vault(), KeyState::Active), &freezes, home_facts, &w.bundle, NOW)
     };

@@ -243,13 +243,15 @@ fn new_key_is_checked_against_its_purpose_home_node_and_policy() {
 
 #[test]
 fn the_pkcs1_scheme_and_the_jwt_purpose_need_edition_three() {
-    let (two, three) = (World::of_edition_two(""), World::of_edition_three(r#"@approvals("2 of treasury")"#, ""));
+    let two = World::of_edition_two("");
+    let three = World::of_edition_three(r#"@approvals("2 of treasury")"#, "");
     for (scheme, purpose) in
         [(ExactHsmScheme::Rsa3072Pkcs1, ExactPurpose::Message), (ExactHsmScheme::EcdsaP256, ExactPurpose::Jwt)]
     {
         let spec = ExactHsmKeySpec::new(scheme, purpose, name(0)).unwrap();
         let decisions = |w: &World| {
-            let (action, kind) = (Action::CreateHsmKey, ContentKind::HsmKeySpec);
+            let action = Action::CreateHsmKey;
+            let kind = ContentKind::HsmKeySpec;
             let intent = Intent { action, kind, content: spec.to_bytes(), ..note(w) };
             let verified = || verify_intent(&w.bundle, w.sign_intent(&intent)).unwrap();
             let at_home = admit_create_hsm(verified(), None, &name(0), &Freezes::default(), &w.bundle, NOW);

@@ -47,7 +47,8 @@ fn request(w: &World, key: &str, scheme: Scheme) -> ImportRequest {
 }
 
 fn split(w: &World, key: &str, scheme: Scheme, secret: &[u8]) -> (ImportParams, Dealt) {
-    let (secret, mut rng) = (SecretBytes::new(secret.to_vec()), StdRng::seed_from_u64(1));
+    let secret = SecretBytes::new(secret.to_vec());
+    let mut rng = StdRng::seed_from_u64(1);
     let dealt = tally_mpc::import::deal(scheme, spec(scheme).threshold, &secret, &mut rng).unwrap();
     let chain_code = Digest::from_slice(&hex::decode(ACCOUNT_CHAIN_CODE).unwrap()).unwrap();
     (ImportParams::new(&request(w, key, scheme), &dealt, chain_code), dealt)
@@ -168,9 +169,11 @@ fn key_that_the_cluster_has_is_found_in_every_form() {
     assert_eq!(detail(&params, of_other).unwrap(), "it is the same as another tenant's key");
 
     for (path, is_found) in [("m/3", true), ("m/0/0", true), ("m/1/19", true), ("m/0/20", false)] {
-        let (path, mut child) = (DerivationPath::parse(path).unwrap(), params.clone());
+        let path = DerivationPath::parse(path).unwrap();
+        let mut child = params.clone();
         let derived = tally_mpc::derive(Scheme::EcdsaSecp256k1, &params.public_key, &params.chain_code, &path).unwrap();
-        (child.public_key, child.chain_code) = (derived.public_key, Digest([1; 32]));
+        child.public_key = derived.public_key;
+        child.chain_code = Digest([1; 32]);
         let as_parent = detail(&params, held(Scheme::EcdsaSecp256k1, &child.public_key));
         assert_eq!(as_parent.as_deref(), is_found.then_some("it is a parent of key held"));
         let as_child = detail(&child, held(Scheme::Taproot, &params.public_key));
@@ -193,9 +196,11 @@ fn key_that_the_cluster_has_is_found_in_every_form() {
 /// Runs an import at three nodes. Returns their records, and every message, write batch and share that they produce.
 fn run_sessions(w: World, params: &ImportParams, dealt: &Dealt) -> (Vec<KeyRecord>, Vec<Vec<u8>>) {
     let permits: Vec<_> = (0..3).map(|_| admit(&w, &intent(&w, params), Ok(())).unwrap()).collect();
-    let (bundle, mut rng) = (Arc::new(w.bundle), StdRng::seed_from_u64(2));
+    let bundle = Arc::new(w.bundle);
+    let mut rng = StdRng::seed_from_u64(2);
     let numbered: BTreeMap<_, _> = params.target.spec.threshold.parties().zip((0..3).map(name)).collect();
-    let (mut sessions, mut queue) = (Vec::new(), VecDeque::new());
+    let mut sessions = Vec::new();
+    let mut queue = VecDeque::new();
     for (i, ((boot, permit), party)) in w.boots.into_iter().zip(permits).zip(numbered.keys()).enumerate() {
         let inputs = ImportInputs {
             permit: permit.start_uncharged().unwrap(),
@@ -208,7 +213,8 @@ fn run_sessions(w: World, params: &ImportParams, dealt: &Dealt) -> (Vec<KeyRecor
         sessions.push(session);
         queue.extend(actions.into_iter().map(|action| (i, action)));
     }
-    let (mut records, mut produced) = (Vec::new(), Vec::new());
+    let mut records = Vec::new();
+    let mut produced = Vec::new();
     while let Some((i, action)) = queue.pop_front() {
         let (at, actions) = match action {
             tally_signer::Action::Send { to, bytes } => {

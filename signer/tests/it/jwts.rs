@@ -47,7 +47,8 @@ fn intent(w: &World, content: &JwtContent) -> Intent {
 
 /// Returns the digest that the key may sign.
 fn admit(w: &World, intent: &Intent, input: &[u8], purpose: ExactPurpose) -> Result<Vec<u8>, Refusal> {
-    let (verified, record) = (verify_intent(&w.bundle, w.sign_intent(intent))?, record(purpose));
+    let verified = verify_intent(&w.bundle, w.sign_intent(intent))?;
+    let record = record(purpose);
     let key = (&record, KeyState::Active);
     let permit = admit_at_home(verified, input, key, &name(0), &Freezes::default(), &w.bundle, NOW)?;
     Ok(permit.operation().jobs().first().to_sign.to_bytes())

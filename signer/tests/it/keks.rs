@@ -31,7 +31,8 @@ pub fn vault() -> HsmKeyRecord {
 }
 
 pub fn version(n: u8, state: KekState) -> KekVersion {
-    let (id, check_value) = (KekId([n; 16]), KeyCheckValue([n; 3]));
+    let id = KekId([n; 16]);
+    let check_value = KeyCheckValue([n; 3]);
     KekVersion { number: KekNumber(n.into()), id, check_value, state, created_at: UnixMillis(1) }
 }
 
@@ -65,7 +66,8 @@ fn admit(
     versions: &[KekVersion],
     attached: AttachedData,
 ) -> Result<Permit<WrapOperation>, Refusal> {
-    let (record, freezes) = (vault(), Freezes::default());
+    let record = vault();
+    let freezes = Freezes::default();
     let kek = KekView { record: &record, state: KeyState::Active, versions, freezes: &freezes };
     admit_wrap(verified(w, intent), kek, attached, None, &name(0), &w.bundle, NOW)
 }
@@ -149,8 +151,8 @@ fn kek_admission_fails_with_the_same_reasons_as_signing() {
     assert_eq!(with(|_| {}, KeyState::Pending), Reason::KeyNotActive);
     let signing = |r: &mut HsmKeyRecord| {
         let key = p256::ecdsa::SigningKey::from_slice(&[5; 32]).unwrap();
-        (r.purpose, r.material) =
-            (ExactPurpose::Message, Material::Signing(PublicKey::P256(*key.verifying_key()).into()));
+        r.purpose = ExactPurpose::Message;
+        r.material = Material::Signing(PublicKey::P256(*key.verifying_key()).into());
     };
     assert_eq!(with(signing, KeyState::Active), Reason::KeyPurpose);
 }
@@ -290,7 +292,8 @@ fn one_write_batch_holds_usage_result_and_log_entry_but_no_plaintext() {
 fn retry_returns_the_plaintext_data_key_only_if_still_permitted() {
     let w = World::new();
     let intent = wrap_intent(&w, WrapCall::GenerateDataKey { bytes: 32, plaintext: true, version: None });
-    let (record, before) = (vault(), blob(label(1)));
+    let record = vault();
+    let before = blob(label(1));
     let again = |versions: &[KekVersion], before: &[u8], now| {
         let kek = KekView { record: &record, state: KeyState::Active, versions, freezes: &Freezes::default() };
         admit_wrap(verified(&w, &intent), kek, AttachedData::Nothing, Some(before), &name(0), &w.bundle, now)
@@ -307,7 +310,8 @@ fn retry_returns_the_plaintext_data_key_only_if_still_permitted() {
 
 fn change(w: &World, change: KekChange, versions: &[KekVersion]) -> Result<Permit<PlannedKekChange>, Refusal> {
     let intent = change_intent(w, &KekSpec::Change(change));
-    let (record, freezes) = (vault(), Freezes::default());
+    let record = vault();
+    let freezes = Freezes::default();
     let kek = KekView { record: &record, state: KeyState::Active, versions, freezes: &freezes };
     admit_change_kek(verified(w, &intent), kek, HOUR, &name(0), &w.bundle, NOW)
 }
@@ -400,7 +404,9 @@ fn kek_is_created_and_announced_like_a_signing_key() {
         Reason::HomeNode
     );
     let as_change = Intent { action: Action::ChangeKek, ..intent };
-    let (record, versions, freezes) = (vault(), two_versions(), Freezes::default());
+    let record = vault();
+    let versions = two_versions();
+    let freezes = Freezes::default();
     let kek = KekView { record: &record, state: KeyState::Active, versions: &versions, freezes: &freezes };
     let outcome = admit_change_kek(verified(&w, &as_change), kek, HOUR, &name(0), &w.bundle, NOW);
     assert_eq!(reason(outcome), Reason::Malformed);

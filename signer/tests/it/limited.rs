@@ -82,7 +82,8 @@ fn limited_request_needs_votes_beyond_the_session_signers() {
     assert_eq!(without_one.close(NOW).err(), Some(BallotError::Missing));
 
     let certified = ballot(&w, &[2, 1]).close(NOW).unwrap();
-    let (certificate, roster) = (certified.certificate().clone(), w.bundle.roster());
+    let certificate = certified.certificate().clone();
+    let roster = w.bundle.roster();
     assert_eq!(certificate.open(roster), Ok(body(&w, 1, 0)));
     let of_s = certificate.clone().signers_part(2);
     assert_eq!(of_s.open(roster), Err(BadCertificate::TooFew));
@@ -197,7 +198,9 @@ fn reservation_conflict_also_reports_the_other_reserved_ranges() {
 fn two_votes_for_one_limit_unit_prove_double_voting() {
     let w = World::new();
     let roster = w.bundle.roster();
-    let (mine, overlapping, adjacent) = (body(&w, 1, 0), body(&w, 2, 5), body(&w, 2, 10));
+    let mine = body(&w, 1, 0);
+    let overlapping = body(&w, 2, 5);
+    let adjacent = body(&w, 2, 10);
     let requests = [RequestId([1; 16]), RequestId([2; 16])];
     let proof = prove_double_vote(&vote_by(&w, 2, &mine), &vote_by(&w, 2, &overlapping), roster).unwrap();
     assert_eq!(proof, (name(2), Contradiction::Bucket { bucket: charge().bucket, requests }));
@@ -236,8 +239,10 @@ fn two_votes_for_one_limit_unit_prove_double_voting() {
 #[test]
 fn any_changed_byte_invalidates_a_proof_or_vote() {
     let w = World::new();
-    let (mine, overlapping) = (body(&w, 1, 0), body(&w, 2, 5));
-    let (first, second) = (vote_by(&w, 2, &mine), vote_by(&w, 2, &overlapping));
+    let mine = body(&w, 1, 0);
+    let overlapping = body(&w, 2, 5);
+    let first = vote_by(&w, 2, &mine);
+    let second = vote_by(&w, 2, &overlapping);
     let signed = second.signed.clone().unwrap();
     for at in 0..signed.payload.len() {
         let mut payload = signed.payload.clone();

@@ -62,7 +62,8 @@ fn combine(w: &World, attempt: u32, signers: &[usize]) -> RecoveryAction {
 #[test]
 fn next_recovery_action_depends_on_the_outcome_of_every_attempt() {
     let w = World::new();
-    let (first, second) = (abandonment(&w, 0, 1), abandonment(&w, 1, 2));
+    let first = abandonment(&w, 0, 1);
+    let second = abandonment(&w, 1, 2);
     let table: Vec<(&str, Vec<AttemptReport>, RecoveryAction)> = vec![
         ("nobody knows of any", vec![], start(1, vec![])),
         ("one promise ends an attempt", vec![abandoned(&w, 0, 1, &[0, 1])], start(2, vec![first.clone()])),

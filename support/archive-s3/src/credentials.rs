@@ -10,7 +10,8 @@ use zeroize::Zeroizing;
 /// A description of the problem.
 pub fn parse(file: &[u8]) -> Result<Credentials, String> {
     let text = Zeroizing::new(tally_domain::text::read(file).map_err(|_| "it is not a text file")?.into_owned());
-    let (mut profile, mut settings) = ("default", Vec::new());
+    let mut profile = "default";
+    let mut settings = Vec::new();
     for line in text.split(['\r', '\n']).map(str::trim).filter(|line| !line.starts_with(['#', ';'])) {
         if let Some((name, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
             profile = name.trim();
@@ -36,7 +37,8 @@ pub fn parse(file: &[u8]) -> Result<Credentials, String> {
         }
     };
     let required = |name: &str| optional(name)?.ok_or_else(|| format!("it has no line `{name} = ...`"));
-    let (id, secret) = (required("aws_access_key_id")?, required("aws_secret_access_key")?);
+    let id = required("aws_access_key_id")?;
+    let secret = required("aws_secret_access_key")?;
     Ok(match optional("aws_session_token")? {
         Some(token) => Credentials::new_with_token(id, secret, token),
         None => Credentials::new(id, secret),

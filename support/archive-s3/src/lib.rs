@@ -76,7 +76,9 @@ impl S3 {
     /// # Errors
     /// [`S3ConfigError`].
     pub fn new(config: S3Config) -> Result<Self, S3ConfigError> {
-        let (bucket, prefix, agent) = (config.bucket()?, config.prefix()?, config.agent()?);
+        let bucket = config.bucket()?;
+        let prefix = config.prefix()?;
+        let agent = config.agent()?;
         Ok(Self { agent, bucket, prefix, credentials_file: config.credentials_file, read_file: config.read_file })
     }
 
@@ -186,7 +188,8 @@ fn content_range(response: &Response<Body>, wanted_end: u64) -> Option<Range<u64
 }
 
 fn refusal(response: Response<Body>) -> Failure {
-    let (status, mut body) = (response.status().as_u16(), Vec::new());
+    let status = response.status().as_u16();
+    let mut body = Vec::new();
     // The status is still worth reporting if the body cannot be read.
     let _ = response.into_body().into_reader().take(ERROR_MAX_BYTES).read_to_end(&mut body);
     let body = String::from_utf8_lossy(&body);

@@ -20,7 +20,8 @@ struct Server {
 
 impl Server {
     fn new() -> Self {
-        let (listener, credentials) = (TcpListener::bind("127.0.0.1:0").unwrap(), NamedTempFile::new().unwrap());
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let credentials = NamedTempFile::new().unwrap();
         std::fs::write(&credentials, CREDENTIALS).unwrap();
         let config = S3Config {
             endpoint: format!("http://{}", listener.local_addr().unwrap()),
@@ -118,7 +119,8 @@ fn doubtful_responses_mean_unavailable_and_reveal_no_secret() {
 fn virtual_host_is_reached_through_the_proxy() {
     let server = Server::new();
     let port = server.listener.local_addr().unwrap().port();
-    let (endpoint, proxy) = (format!("http://localhost:{port}"), Some(server.config.endpoint.clone()));
+    let endpoint = format!("http://localhost:{port}");
+    let proxy = Some(server.config.endpoint.clone());
     let s3 = S3::new(S3Config { endpoint, proxy, addressing: Addressing::VirtualHost, ..server.config.clone() });
     let requests = server.answer(vec![response(206, "content-range: bytes 2-3/4\r\n", "23")]);
     assert_eq!(s3.unwrap().get("x", 2..6).unwrap(), b"23");

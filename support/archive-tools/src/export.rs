@@ -72,11 +72,13 @@ impl LogExport {
     /// [`ExportError`].
     pub fn open(out: &Path, name: &str) -> Result<Self, ExportError> {
         check_name(name)?;
-        let (dir, staging_path) = (out.join(name), out.join(format!(".{name}.partial")));
+        let dir = out.join(name);
+        let staging_path = out.join(format!(".{name}.partial"));
         let staging = files::open_locked(&staging_path).at(&staging_path)?;
         let staging = staging.ok_or_else(|| ExportError::Busy { dir: dir.clone() })?;
         let staging = BufWriter::with_capacity(files::BUFFER_BYTES, staging);
-        let (committed, log) = (Position::default(), Frontier::new());
+        let committed = Position::default();
+        let log = Frontier::new();
         let mut export = Self { dir, checkpoint: None, committed, staging_path, staging, log };
         record::begin_if_exported(&export.dir)?;
         export.load()?;
@@ -142,13 +144,15 @@ impl LogExport {
 
     /// Checks that the directory's log starts with the log of a checkpoint.
     pub(crate) fn check_contains(&self, note: &str) -> Result<(), ExportError> {
-        let (claim, entries) = (self.parse_from_same_machine(note)?, self.dir.join(ENTRIES_FILE));
+        let claim = self.parse_from_same_machine(note)?;
+        let entries = self.dir.join(ENTRIES_FILE);
         let prefix = files::scan(&entries, Frontier::new(), claim.size).at(&entries)?;
         if claim.matches(&prefix.log) { Ok(()) } else { Err(self.conflict(note, Conflict::Different)) }
     }
 
     fn parse_from_same_machine(&self, note: &str) -> Result<Claim, ExportError> {
-        let (new, dir) = (Claim::parse(note).ok_or(ExportError::BadCheckpoint)?, self.dir.clone());
+        let new = Claim::parse(note).ok_or(ExportError::BadCheckpoint)?;
+        let dir = self.dir.clone();
         match &self.checkpoint {
             Some(old) if old.origin != new.origin => Err(ExportError::OtherLog { dir }),
             Some(old) if old.key_id != new.key_id => Err(ExportError::OtherMachine { dir }),
@@ -221,7 +225,8 @@ impl LogExport {
 
     /// Replacing the checkpoint is the commit point. After a crash, [`Self::load`] cuts the entries back to it.
     fn append(&mut self, mut entries: File, note: &str) -> io::Result<()> {
-        let (checkpoint, unfinished) = (self.dir.join(CHECKPOINT_FILE), self.dir.join(UNFINISHED_FILE));
+        let checkpoint = self.dir.join(CHECKPOINT_FILE);
+        let unfinished = self.dir.join(UNFINISHED_FILE);
         self.staging.flush()?;
         let mut staged = self.staging.get_ref();
         let end = Position { bytes: self.committed.bytes + staged.metadata()?.len(), log: self.log.clone() };

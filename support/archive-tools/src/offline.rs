@@ -54,7 +54,8 @@ impl LockedArchive {
 
     fn read(dir: &Path) -> Result<Self, ArchiveError> {
         let dir = dir.canonicalize().map_err(|error| unavailable("open", dir, &error))?;
-        let (folder, object) = (Folder::at(&dir), dir.join(MARKER).display().to_string());
+        let folder = Folder::at(&dir);
+        let object = dir.join(MARKER).display().to_string();
         if !dir.join(MARKER).exists() {
             return Err(ArchiveError::Missing { object });
         }

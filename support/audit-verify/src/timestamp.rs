@@ -102,14 +102,18 @@ fn read<'a>(response: &'a [u8], imprint: &Digest) -> Result<Info<'a>, BadTimesta
 
 fn token_info(mut response: Der<'_>) -> Option<Info<'_>> {
     let mut signed_data = response.content(SIGNED_DATA)?.take(SEQUENCE)?;
-    let (_version, _digest_algorithms) = (signed_data.take(INTEGER)?, signed_data.take(SET)?);
+    let _version = signed_data.take(INTEGER)?;
+    let _digest_algorithms = signed_data.take(SET)?;
     let mut info = signed_data.content(TST_INFO)?.take(OCTET_STRING)?.take(SEQUENCE)?;
-    let (_version, _policy) = (info.take(INTEGER)?, info.take(OID)?);
+    let _version = info.take(INTEGER)?;
+    let _policy = info.take(OID)?;
     let mut message = info.take(SEQUENCE)?;
-    let (algorithm, imprint) = (message.take(SEQUENCE)?.take(OID)?.0, message.take(OCTET_STRING)?.0);
+    let algorithm = message.take(SEQUENCE)?.take(OID)?.0;
+    let imprint = message.take(OCTET_STRING)?.0;
     let _serial_number = info.take(INTEGER)?;
     let time = generalized_time(info.take(GENERALIZED_TIME)?.0)?;
-    let (_accuracy, _ordering) = (info.take(SEQUENCE), info.take(BOOLEAN));
+    let _accuracy = info.take(SEQUENCE);
+    let _ordering = info.take(BOOLEAN);
     Some(Info { algorithm, imprint, time, nonce: info.take(INTEGER).map(|nonce| nonce.0) })
 }
 

@@ -47,7 +47,8 @@ impl From<&Envelope> for Record {
 
 /// Returns the file that a participant opens in the console. For the opening record, pass it twice.
 pub fn request(opening: &Envelope, record: &Envelope) -> String {
-    let (opening, record) = (opening.into(), record.into());
+    let opening = opening.into();
+    let record = record.into();
     let file = SigningFile { format: FORMAT.into(), opening, record, credential: None, assertions: Vec::new() };
     // Serialization fails only for maps whose keys are not strings.
     serde_json::to_string(&file).unwrap_or_default() + "\n"
@@ -106,7 +107,8 @@ fn parse(file: &str) -> Result<(Envelope, Vec<Assertion>), Invalid> {
     );
     let bytes = |text: &String| URL_SAFE_NO_PAD.decode(text).map_err(|_| malformed());
     let assertion = |[authenticator, client, signature]: &[String; 3]| -> Result<Assertion, Invalid> {
-        let (authenticator_data, client_data) = (bytes(authenticator)?, bytes(client)?);
+        let authenticator_data = bytes(authenticator)?;
+        let client_data = bytes(client)?;
         Ok(Assertion { authenticator_data, client_data, signature: bytes(signature)? })
     };
     let assertions = assertions.iter().map(assertion).collect::<Result<_, _>>()?;

@@ -133,7 +133,8 @@ pub(crate) fn console_of(bundle: &Bundle) -> Option<Console> {
 /// The approver or console user to whom the bundle assigns this key.
 pub fn approver_with(bundle: &Bundle, key: &PersonKey) -> Option<ApproverName> {
     use tally_domain::passkey::ApproverKey;
-    let (wanted, mut names) = (key.fingerprint(), bundle.approver_summaries().into_iter().map(|one| one.name));
+    let wanted = key.fingerprint();
+    let mut names = bundle.approver_summaries().into_iter().map(|one| one.name);
     let fingerprint = |key| match key {
         ApproverKey::File(key) => PersonKey::from(key).fingerprint(),
         ApproverKey::Passkey(passkey) => passkey.key.fingerprint(),
@@ -179,7 +180,8 @@ pub(crate) fn check_people(people: &[Person]) -> Result<(), Invalid> {
 
 pub(crate) fn check(script: &Script, nodes: &[NodeName], people: &[Person], seats: &[Seat]) -> Result<(), Invalid> {
     check_people(people)?;
-    let (n, distinct) = (script.key.threshold.n(), nodes.iter().collect::<BTreeSet<_>>().len());
+    let n = script.key.threshold.n();
+    let distinct = nodes.iter().collect::<BTreeSet<_>>().len();
     require!(
         nodes.len() == usize::from(n) && distinct == nodes.len(),
         "the script is for a key on {n} nodes, but this one would be on {distinct}"

@@ -167,7 +167,8 @@ pub fn passkey(person: &Person, console: Option<&Console>) -> Option<Passkey> {
         return None;
     };
     let party = RelyingParty { id: rp_id.clone(), consoles: pages.clone(), consoles_needed: *pages_needed };
-    let (relying_party, rules) = (Arc::new(party), AssertionRules::AnyDevice);
+    let relying_party = Arc::new(party);
+    let rules = AssertionRules::AnyDevice;
     Some(Passkey { id: Vec::new(), key: key.clone(), synced: false, relying_party, rules })
 }
 

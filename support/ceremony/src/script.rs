@@ -111,7 +111,8 @@ impl Script {
         let text = text::normalize(file)?;
         let ScriptToml { format, title, purpose, tallyd, exclusive, key, role, step } = text::from_toml(&text)?;
         require!(format == 1, "the script has `format = {format}`, but this program reads format 1");
-        let (key, digest) = (key.spec()?, Digest::of(text.as_bytes()));
+        let key = key.spec()?;
+        let digest = Digest::of(text.as_bytes());
         let script = Self { title, purpose, key, tallyd, exclusive, roles: role, steps: step, text, digest };
         rules::check(&script)?;
         Ok(script)

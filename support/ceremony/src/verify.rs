@@ -80,7 +80,9 @@ pub fn verify(run: &Run, expected: Mode, trusted: &Bundle, logs: &[Evidence<'_>]
     let Some(closing) = check_transcript(run, expected, &mut report) else { return report };
     let mut matched = Vec::new();
     for head in &closing.checkpoints {
-        let (node, size, root) = (&head.node, head.size, head.root);
+        let node = &head.node;
+        let size = head.size;
+        let root = head.root;
         match logs.iter().find(|log| log.head == head && log.matches_checkpoint) {
             Some(log) => matched.push(log),
             None => report.add(
@@ -139,7 +141,8 @@ fn check_transcript<'a>(run: &'a Run, expected: Mode, report: &mut Report) -> Op
         return None;
     };
     if run.phase() == Phase::Closed {
-        let (people, files) = (closing.signers.len(), closing.body.files.len());
+        let people = closing.signers.len();
+        let files = closing.body.files.len();
         let text = format!("all {people} participants signed the closing record, which lists the other {files} files");
         report.add("transcript", Status::Verified, text);
     } else {

@@ -59,7 +59,9 @@ fn lines(event: &Value, include_details: bool) -> Vec<String> {
     let mut lines = vec![title(event)];
     lines.extend(movements(event).into_iter().filter(|_| include_details));
     if kind(event) == Some(Kind::PendingApproval) {
-        let (client, tenant, key) = (field("/data/client"), field("/data/tenant"), field("/data/key"));
+        let client = field("/data/client");
+        let tenant = field("/data/tenant");
+        let key = field("/data/key");
         lines.push(format!("Client {client} of {tenant} requests: {} with {key}.", field("/data/action")));
         lines.push(format!(
             "It {} until {}.",

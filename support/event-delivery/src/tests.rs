@@ -21,7 +21,9 @@ fn webhooks_are_signed_as_standard_webhooks_says() {
 
 #[test]
 fn sink_retries_back_off_to_hourly_and_stop_after_five_days() {
-    let (since, mut at, mut pauses) = (UnixMillis(7), UnixMillis(7), Vec::new());
+    let since = UnixMillis(7);
+    let mut at = UnixMillis(7);
+    let mut pauses = Vec::new();
     while let Some(next) = retry::next_try(since, at, 0, 0) {
         pauses.push(next.0 - at.0);
         at = next;
@@ -56,7 +58,8 @@ fn fifty_pending_payments_fit_the_rate_and_size_limits_of_teams() {
             let data = json!({ "request": format!("{n:032}"), "movements": vec![&movement; movement_count] });
             json!({ "type": Kind::PendingApproval.type_name(), "data": data })
         };
-        let (mut events, mut cards) = ((0..50).map(event).collect::<Vec<_>>(), Vec::new());
+        let mut events = (0..50).map(event).collect::<Vec<_>>();
+        let mut cards = Vec::new();
         while !events.is_empty() {
             let message = teams.message(&events, true);
             events.drain(..message.event_count);

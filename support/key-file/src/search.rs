@@ -100,7 +100,8 @@ impl Search<'_> {
             let master = XPrv::new(seed).map_err(|_| KeyFileError::OutOfRange)?;
             return self.in_extended_key(&master, &WalletPath::default());
         }
-        let (root, itself) = (WalletPath::default(), [DerivationPath::default()]);
+        let root = WalletPath::default();
+        let itself = [DerivationPath::default()];
         // By default, solana-keygen derives nothing: its key is the first half of the seed.
         if self.path.is_none_or(|path| *path == root)
             && let Some(found) = self.check(&KeyPair::from_ed25519_seed(&first_half(seed)), &root, &itself)
@@ -167,7 +168,8 @@ impl Search<'_> {
 
     /// Derives the children from public data with the nodes' own code, so that a match holds for the imported key.
     fn check(&self, key: &KeyPair, account: &WalletPath, children: &[DerivationPath]) -> Option<FoundKey> {
-        let (scheme, chain_code) = (self.address.scheme(), key.chain_code);
+        let scheme = self.address.scheme();
+        let chain_code = key.chain_code;
         let wallet = Wallet { scheme, public_key: key.public_key.clone(), chain_code, account: Default::default() };
         let has_address = |path: &&DerivationPath| wallet.key_at(path).is_some_and(|key| self.address.belongs_to(&key));
         let path = children.iter().find(has_address)?.clone();

@@ -73,7 +73,8 @@ impl Words {
         if let Some((_, expected)) = numbers.find(|(number, expected)| number.parse::<usize>() != Ok(*expected)) {
             return Err(KeyFileError::WordOrder(expected));
         }
-        let (mut indices, mut unknown) = (Zeroizing::new(Vec::with_capacity(count)), Vec::new());
+        let mut indices = Zeroizing::new(Vec::with_capacity(count));
+        let mut unknown = Vec::new();
         for (word, position) in words().zip(1..) {
             match find_word(&Zeroizing::new(word.to_ascii_lowercase())) {
                 Some(index) => indices.push(index),
@@ -118,16 +119,19 @@ fn find_word(typed: &str) -> Option<u16> {
 
 /// Whether one letter was changed, added or dropped, or two adjacent letters were swapped.
 fn is_one_typo_apart(first: &str, second: &str) -> bool {
-    let (mut first, mut second) = (first.as_bytes(), second.as_bytes());
+    let mut first = first.as_bytes();
+    let mut second = second.as_bytes();
     while let ([a, first_rest @ ..], [b, second_rest @ ..]) = (first, second)
         && a == b
     {
-        (first, second) = (first_rest, second_rest);
+        first = first_rest;
+        second = second_rest;
     }
     while let ([first_rest @ .., a], [second_rest @ .., b]) = (first, second)
         && a == b
     {
-        (first, second) = (first_rest, second_rest);
+        first = first_rest;
+        second = second_rest;
     }
     match (first, second) {
         ([_], [_] | []) | ([], [_]) => true,

@@ -93,7 +93,8 @@ impl<'a> Audiences<'a> {
 
     /// The owners of the bundle's lists, and those of its approver groups.
     fn owners_in(&self, bundle: &'a Bundle) -> (Owners<'a>, Owners<'a>) {
-        let (mut lists, mut groups) = (Owners::new(), Owners::new());
+        let mut lists = Owners::new();
+        let mut groups = Owners::new();
         for rule in bundle.full_rules() {
             let tenants = self.of_rule(rule);
             for list in rule.lists() {

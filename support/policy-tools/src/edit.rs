@@ -38,7 +38,8 @@ impl Edit {
     pub fn apply(&self, mut files: Files) -> Result<Files, BundleError> {
         match self {
             Self::AddPayee { list, address, name } => edit_file(&mut files, &list_path(list)?, |text| {
-                let (address, name) = (one_line(address, "address")?, one_line(name, "name")?);
+                let address = one_line(address, "address")?;
+                let name = one_line(name, "name")?;
                 Ok(append_text(
                     text,
                     &if name.is_empty() { format!("{address}\n") } else { format!("{address} = {name}\n") },

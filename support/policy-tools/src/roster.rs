@@ -85,7 +85,8 @@ fn node_entry(node: &RosterNode) -> String {
 
 /// The table `[[earlier]]` for the voters of a roster, to append to the text of its successor.
 pub fn earlier_entry(roster: &Roster, keys_lost: &[KeyName]) -> String {
-    let (faulty, restored) = (roster.tolerance.faulty, roster.tolerance.restored);
+    let faulty = roster.tolerance.faulty;
+    let restored = roster.tolerance.restored;
     let mut text = format!(
         "\n# Voters of an earlier time, for checking what they signed. Never edit or remove this.\n\
          [[earlier]]\nfaulty = {faulty}\nrestored = {restored}\n"

@@ -37,7 +37,9 @@ pub(crate) fn apply(
         update.execute(["request", "tenant", "change"].map(|field| event.text(field)))?;
     }
     let (actor, detail) = event.actor_and_detail();
-    let (entry, time, kind) = (event.entry.cast_signed(), event.time.0.cast_signed(), stored_kind(c, event)?);
+    let entry = event.entry.cast_signed();
+    let time = event.time.0.cast_signed();
+    let kind = stored_kind(c, event)?;
     let mut insert = c.prepare_cached("INSERT INTO event VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)")?;
     if seq.is_some() {
         let inserted = Events::One(insert.insert(params![entry, time, kind, seq, Null, Null, actor, detail])?);

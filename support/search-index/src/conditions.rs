@@ -140,11 +140,13 @@ impl Conditions {
         if filter.least.trim().is_empty() && filter.most.trim().is_empty() {
             return Ok(());
         }
-        let (least, most) = (read("amount", &filter.least, "")?, read("amount", &filter.most, "a")?);
+        let least = read("amount", &filter.least, "")?;
+        let most = read("amount", &filter.most, "a")?;
         if least > most {
             return Err(ActivityError::Filter { field: "amount", expected: "a range with the smaller number first" });
         }
-        let (least, most) = (self.bind(least), self.bind(most));
+        let least = self.bind(least);
+        let most = self.bind(most);
         self.clauses.push(format!(
             "high >= {least} AND low <= {most} AND (low = high OR EXISTS
                  (SELECT 1 FROM payment WHERE payment.seq = request.seq AND sortable BETWEEN {least} AND {most}))"

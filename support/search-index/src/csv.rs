@@ -58,7 +58,8 @@ impl Index {
     ) -> Result<(String, String), ActivityError> {
         let headings =
             || format!("\u{feff}{}\r\n", HEADINGS.map(|heading| cell(&language.translate(heading))).join(","));
-        let (mut text, mut next) = (if after.is_empty() { headings() } else { String::new() }, String::new());
+        let mut text = if after.is_empty() { headings() } else { String::new() };
+        let mut next = String::new();
         for entry in self.search(scope, filter, after, CHUNK_REQUESTS, 0)? {
             text += &self.csv_rows(&entry, language)?;
             next = entry.page_token();
@@ -72,7 +73,8 @@ impl Index {
     fn csv_rows(&self, entry: &Entry, language: Language) -> Result<String, ActivityError> {
         let cells = |texts: &[&String]| texts.iter().map(|text| cell(text)).collect::<Vec<_>>().join(",");
         let Particulars { kind, operation, chain, fee, .. } = &entry.particulars;
-        let (time, state) = (timestamp(entry.time), language.translate(&entry.state));
+        let time = timestamp(entry.time);
+        let state = language.translate(&entry.state);
         let head = cells(&[&entry.tenant, &entry.id, &entry.client, &entry.action, &entry.key, &state]);
         let decision =
             cells(&[&entry.note, &entry.rule, &entry.reason, &entry.approvers.join(" "), &entry.transaction]);
@@ -87,7 +89,8 @@ impl Index {
         let row = |(flow, Payment { asset, amount, address, payee })| {
             let (paid, internal) = if flow == Flow::Out { (amount, String::new()) } else { (String::new(), amount) };
             let Fee { amount: fee, asset: fee_asset } = fee.take().unwrap_or_default();
-            let (target, fee_asset) = (cells(&[&asset, &address, &payee]), cell(&fee_asset));
+            let target = cells(&[&asset, &address, &payee]);
+            let fee_asset = cell(&fee_asset);
             format!("{time},{head},{paid},{target},{decision},{what},{fee},{fee_asset},{internal},{replaced}\r\n")
         };
         Ok(movements.into_iter().map(row).collect())

@@ -76,7 +76,8 @@ impl Sums {
     }
 
     fn plus(self, other: Self) -> Self {
-        let (confirmed, unconfirmed) = (self.confirmed.plus(other.confirmed), self.unconfirmed.plus(other.unconfirmed));
+        let confirmed = self.confirmed.plus(other.confirmed);
+        let unconfirmed = self.unconfirmed.plus(other.unconfirmed);
         Self { confirmed, unconfirmed, count: self.count + other.count }
     }
 
@@ -113,7 +114,8 @@ pub(crate) fn update(c: &Connection, seq: i64, state: State, time: UnixMillis) -
     };
     let before = counted(c, &slot, seq)?;
     let sql = "INSERT INTO spend VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8) ON CONFLICT DO UPDATE SET standing = ?3";
-    let (time, totals) = ((time.0 - time.0 % QUARTER_MS).cast_signed(), serde_json::json!(totals).to_string());
+    let time = (time.0 - time.0 % QUARTER_MS).cast_signed();
+    let totals = serde_json::json!(totals).to_string();
     c.prepare_cached(sql)?.execute(params![seq, slot, standing, time, tenant, key, chain, totals])?;
     let after = counted(c, &slot, seq)?;
     if before != after {
@@ -216,7 +218,8 @@ impl Index {
     /// The tenants and keys whose sums make up a scope, without overlap. An empty key stands for the whole tenant.
     fn outflow_sources(&self, scope: &Scope) -> rusqlite::Result<BTreeSet<(String, String)>> {
         let mut next_tenant = self.connection.prepare_cached("SELECT min(tenant) FROM outflow WHERE tenant > ?1")?;
-        let (mut sources, mut tenant) = (BTreeSet::new(), String::new());
+        let mut sources = BTreeSet::new();
+        let mut tenant = String::new();
         while let Some(next) = next_tenant.query_one([&tenant], |row| row.get::<_, Option<String>>(0))? {
             tenant = next;
             // The keys of each view of this tenant. `None` is all of them.

@@ -217,7 +217,8 @@ impl Index {
             since: self.pruned_day(period.since)?.unwrap_or(period.since),
             until: self.pruned_day(period.until.minus(1))?.map_or(period.until, |day| day.plus(DAY_MS)),
         };
-        let (figures, mut counts) = (Figures::new(&self.connection, scope, period, root.size), Counts::default());
+        let figures = Figures::new(&self.connection, scope, period, root.size);
+        let mut counts = Counts::default();
         for (group, count) in figures.events()? {
             counts.add(group, count.cast_unsigned());
         }

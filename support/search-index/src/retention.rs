@@ -91,7 +91,9 @@ impl Index {
     pub fn prune(&mut self, stored: Range<u64>) -> Result<bool, ActivityError> {
         // A request may have later events, such as its reported outcome, in entries that are not indexed yet. It
         // therefore stays until the index is as far ahead of it as the log was when it was dropped.
-        let (mut due, mut start, retained) = (Vec::new(), 0, stored.end.saturating_sub(stored.start));
+        let mut due = Vec::new();
+        let mut start = 0;
+        let retained = stored.end.saturating_sub(stored.start);
         for Gap { entries, .. } in self.gaps()? {
             due.push(start..entries.start.saturating_sub(retained));
             start = entries.end;
@@ -100,7 +102,8 @@ impl Index {
         if due == self.pruned {
             return Ok(false);
         }
-        let (transaction, mut has_more) = (self.connection.transaction()?, false);
+        let transaction = self.connection.transaction()?;
+        let mut has_more = false;
         for range in &due {
             let mut query = transaction.prepare_cached(
                 "SELECT seq FROM request WHERE seq >= ?1 AND seq < ?2

@@ -20,7 +20,8 @@ const NOTE: &str = "=HYPERLINK(\"x\");@a, <b>Müller</b>";
 struct Fixture(tempfile::TempDir, Index);
 
 fn payout(amount: &str, to: &str, payee: &str) -> Payout {
-    let (asset, payee) = (Some("USDC".into()), Some(payee.into()));
+    let asset = Some("USDC".into());
+    let payee = Some(payee.into());
     Payout { asset, amount: Some(amount.into()), contract: None, item: None, units: 0.into(), to: to.into(), payee }
 }
 

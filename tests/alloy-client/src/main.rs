@@ -24,7 +24,9 @@ async fn main() -> anyhow::Result<()> {
     let [certificates, signer, chain, token, to, amount] = args.as_slice() else {
         anyhow::bail!("usage: alloy-client CERTIFICATES SIGNER CHAIN TOKEN TO AMOUNT");
     };
-    let (token, to, amount): (Address, Address, U256) = (token.parse()?, to.parse()?, amount.parse()?);
+    let token: Address = token.parse()?;
+    let to: Address = to.parse()?;
+    let amount: U256 = amount.parse()?;
     let remote =
         ProviderBuilder::<_, _, Ethereum>::default().connect_reqwest(http(Path::new(certificates))?, signer.parse()?);
     let chain = ProviderBuilder::<_, _, Ethereum>::default().connect_http(chain.parse()?);
@@ -46,7 +48,8 @@ async fn main() -> anyhow::Result<()> {
             let asked =
                 TransactionRequest::default().with_to(token).with_input(call(BALANCE_OF, &[to.into_word().into()]));
             let balance = U256::from_be_slice(&chain.call(asked).await?);
-            let (status, hash) = (u8::from(receipt.status()), receipt.transaction_hash);
+            let status = u8::from(receipt.status());
+            let hash = receipt.transaction_hash;
             json!({ "from": from, "hash": hash, "status": status, "balance": balance.to_string() })
         }
         Err(error) => json!({ "refused": answered(&error).with_context(|| error.to_string())? }),

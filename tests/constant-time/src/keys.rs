@@ -43,7 +43,8 @@ impl Key {
 fn stored(share: &KeyShare) -> anyhow::Result<SecretBytes> {
     let scalar = share.bare().scalar().expose().to_vec();
     ensure!(is_secret(&scalar), "a new share has lost its mark");
-    let (scalar, mut bytes) = (published(scalar), published(share.to_bytes()?.expose().to_vec()));
+    let scalar = published(scalar);
+    let mut bytes = published(share.to_bytes()?.expose().to_vec());
     let start = bytes.windows(SCALAR_BYTES).position(|window| window == scalar);
     mark_secret(
         start.and_then(|start| bytes.get_mut(start..start + SCALAR_BYTES)).context("the scalar is not stored")?,
@@ -83,7 +84,8 @@ pub fn generate(scheme: Scheme, tape: &mut SecretTape) -> anyhow::Result<Key> {
 
 /// Makes new shares for all parties. Two of them deal, from shares that they load as from a backup.
 pub fn reshare(key: &Key, tape: &mut SecretTape) -> anyhow::Result<Key> {
-    let (record, id) = (&key.record, session(Protocol::Reshare, &key.record, 0));
+    let record = &key.record;
+    let id = session(Protocol::Reshare, &key.record, 0);
     let dealers = record.threshold.parties().take(record.threshold.t().into()).map(|party| (party, party)).collect();
     let plan = ResharePlan { from: record.clone(), to: record.threshold, dealers };
     // A dealer's message ends with the receiver's share. The body of any other party is one byte.

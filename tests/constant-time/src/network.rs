@@ -16,7 +16,9 @@ pub fn run<M, O>(
     mut start: impl FnMut(PartyIndex, &mut SecretTape) -> anyhow::Result<(M, Vec<Outgoing>)>,
     step: impl Fn(&mut M, PartyIndex, &[u8], &mut SecretTape) -> Result<Progress<O>, Fault>,
 ) -> anyhow::Result<BTreeMap<PartyIndex, O>> {
-    let (mut machines, mut queue, mut outputs) = (BTreeMap::new(), VecDeque::new(), BTreeMap::new());
+    let mut machines = BTreeMap::new();
+    let mut queue = VecDeque::new();
+    let mut outputs = BTreeMap::new();
     for party in parties {
         let (machine, messages) = start(party, tape)?;
         machines.insert(party, machine);

@@ -29,7 +29,8 @@ pub fn sign(key: &Key, tape: &mut SecretTape) -> anyhow::Result<()> {
     let signers = SignerSet::new(record.threshold, &Vec::from_iter(record.threshold.parties().skip(1)))?;
     let pairings = signers.iter().map(|party| (party, Pairings::default())).collect();
     for (number, protocol) in (0..SIGNATURES).zip([Protocol::Sign, Protocol::Presign].into_iter().cycle()) {
-        let (id, mut handshakes) = (session(protocol, record, number), handshakes(record, &signers, &pairings)?);
+        let id = session(protocol, record, number);
+        let mut handshakes = handshakes(record, &signers, &pairings)?;
         let secret_tail = |message: &[u8]| if message.first() == Some(&SETUP) { ZERO_SECRET_BYTES } else { 0 };
         let start = |me, tape: &mut SecretTape| {
             let share = key.share(me)?;

@@ -54,7 +54,8 @@ pub fn ensure(holds: bool, otherwise: impl Into<String>) -> Outcome {
 }
 
 async fn activate_new_bundle(site: &mut Site) -> Verdict {
-    let (ledger, own) = (site.ledger.clone(), RefCell::new(BTreeSet::new()));
+    let ledger = site.ledger.clone();
+    let own = RefCell::new(BTreeSet::new());
     let sign = |active: &TestBundle, version| {
         let next = operations::successor(active, version, Change::Restrictive, &ledger);
         own.borrow_mut().insert(next.digest());

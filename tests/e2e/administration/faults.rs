@@ -102,7 +102,8 @@ impl Site {
     }
 
     fn launch(&mut self, node: usize) {
-        let (library, clock) = (programs::libfaketime(), self.cluster.nodes[node].dir.join(CLOCK_FILE));
+        let library = programs::libfaketime();
+        let clock = self.cluster.nodes[node].dir.join(CLOCK_FILE);
         let crash = self.cluster.nodes[node].dir.join(CRASH_FILE);
         let env = [
             ("TALLY_FAILPOINT_FILE", crash.to_str().unwrap()),

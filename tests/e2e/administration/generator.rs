@@ -143,7 +143,8 @@ fn key_operation(rng: &mut StdRng, history: &History) -> Operation {
 }
 
 fn fault(rng: &mut StdRng, up: &[usize], commands: &[Command]) -> Fault {
-    let (node, after_ms) = (pick(rng, up), rng.random_range(0..400));
+    let node = pick(rng, up);
+    let after_ms = rng.random_range(0..400);
     match rng.random_range(0..6) {
         0 => Fault::Kill { node, after_ms },
         1 => Fault::Pause { node, after_ms, for_ms: pick(rng, &[300, 1_500, 6_000]) },

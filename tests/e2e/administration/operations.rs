@@ -127,8 +127,10 @@ pub async fn propose(node: &Client, bundle: &SignedBundle) -> Outcome {
 
 /// Signs a successor. Its new rule names a key that does not exist, so the policy still permits every command.
 pub fn successor(active: &TestBundle, version: u64, change: Change, ledger: &Ledger) -> SignedBundle {
-    let (mut edition, mut engine) = (active.bundle.edition(), active.bundle.ecdsa_engine());
-    let (mut files, mut validity) = (active.files.clone(), admins::validity(29 * DAY_MS));
+    let mut edition = active.bundle.edition();
+    let mut engine = active.bundle.ecdsa_engine();
+    let mut files = active.files.clone();
+    let mut validity = admins::validity(29 * DAY_MS);
     let mut add_rule = |effect: &str| {
         let id = format!("unused-{}", ledger.unique_number());
         let scope = format!(r#"principal in Group::"payouts", action == Action::"sign_raw", resource == Key::"{id}""#);

@@ -13,7 +13,8 @@ use tokio::task::JoinSet;
 const LINGER: Duration = Duration::from_secs(2);
 
 pub async fn run(site: &mut Site, history: &History) -> Verdict {
-    let (mut clients, mut commands) = (JoinSet::new(), Vec::new());
+    let mut clients = JoinSet::new();
+    let mut commands = Vec::new();
     clients.spawn(traffic::keep_paying(site.client(), site.ledger.clone()));
     clients.spawn(traffic::keep_signing(site.client(), site.ledger.clone()));
     for (number, episode) in history.episodes.iter().enumerate() {

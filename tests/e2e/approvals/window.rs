@@ -114,7 +114,8 @@ async fn restored_node_leaves_an_earlier_long_request_to_the_other_holders() {
     create_fast(&cluster.at(0)).await;
     let intent = submit_pending(&cluster.at(0), board_message("slow").valid_for(7 * DAY)).await;
     wait_for_verdicts(&cluster, 2, intent.request_id(), 0).await;
-    let (data, backup) = (cluster.nodes[2].dir.join("data"), cluster.dir.path().join("backup"));
+    let data = cluster.nodes[2].dir.join("data");
+    let backup = cluster.dir.path().join("backup");
     cluster.set_paused(2, true);
     copy(&data, &backup);
     cluster.set_paused(2, false);

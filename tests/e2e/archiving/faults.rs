@@ -86,7 +86,8 @@ async fn changed_missing_or_reordered_segment_is_rewritten_before_its_drop_and_r
     cluster.wait_rounds(0, Task::Archive, 2).await;
     assert_eq!(cluster.archive_status(0).await.dropped_entries, 0, "there is no retention by default");
     cluster.stop(0);
-    let (first, second) = (data_file(&cluster, 0), data_file(&cluster, 1));
+    let first = data_file(&cluster, 0);
+    let second = data_file(&cluster, 1);
     let key = files_below(&cluster.archive_dir(0)).into_iter().find(|path| path.extension() == Some("pem".as_ref()));
     // One segment is now missing, and the other has the wrong entries.
     fs::rename(&first, &second).unwrap();
@@ -148,7 +149,8 @@ fn use_bucket(cluster: &Cluster, endpoint: &str, credentials: &Path) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_archives_to_s3_and_starts_signs_and_stops_while_the_service_hangs() {
-    let (mut cluster, server) = (prepare(Some("1s"), None), S3Server::start());
+    let mut cluster = prepare(Some("1s"), None);
+    let server = S3Server::start();
     use_bucket(&cluster, &server.endpoint(), &server.credentials_file());
     cluster.run_text(0, "tallyd --config node-1/node.toml --check-config");
     start(&mut cluster).await;

@@ -52,7 +52,8 @@ fn usage(cluster: &Cluster, i: usize) -> Usage {
 /// Signs without a pause, at least `count` times and for at least `duration`. Returns the number of signatures, and the
 /// most entries that the leader stored meanwhile.
 async fn load(cluster: &Cluster, count: u64, duration: Duration) -> (u64, u64) {
-    let (client, started) = (cluster.client("payouts-1"), Instant::now());
+    let client = cluster.client("payouts-1");
+    let started = Instant::now();
     let one = async |n: u64| {
         sign(&client, message_params(&format!("payment {n}"))).await.unwrap();
         let status = if n.is_multiple_of(32) { Some(cluster.archive_status(0).await) } else { None };

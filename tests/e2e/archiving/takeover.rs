@@ -17,10 +17,12 @@ fn launch(replica: &mut Replica) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_owner_continues_an_unmarked_segment_and_a_half_finished_drop() {
-    let (mut cluster, server) = (prepare(Some("1s"), None), Postgres::start(ports::free()));
+    let mut cluster = prepare(Some("1s"), None);
+    let server = Postgres::start(ports::free());
     cluster.set_archive(0, "segment_entries", Some("512"));
     let mut all = replicas::prepare(&cluster, &vec![url(&[server.port], "postgres"); 2]).await;
-    let (marking, dropping) = (cluster.pause_at(0, "archive-mark.before"), cluster.pause_at(0, "archive-drop.after"));
+    let marking = cluster.pause_at(0, "archive-mark.before");
+    let dropping = cluster.pause_at(0, "archive-drop.after");
     (1..3).for_each(|i| cluster.launch(i, &[]));
     launch(&mut all[0]);
     owner(&cluster, &all, None, 0).await;

@@ -23,7 +23,8 @@ pub async fn all_schemes(cluster: &Cluster) {
             recovery_share_args(0)
         );
         cluster.run_text(0, &format!("{line} --dry-run"));
-        let (printed, file) = (cluster.run_text(0, &line), cluster.file(&format!("{name}.txt")));
+        let printed = cluster.run_text(0, &line);
+        let file = cluster.file(&format!("{name}.txt"));
         assert!(cluster.run_text(1, &line).contains("will not be overwritten"));
         assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
         let text = std::fs::read_to_string(file).unwrap();
@@ -56,7 +57,8 @@ fn export_with_documented_script(cluster: &Cluster, name: &str) -> String {
     let share = |i: usize| {
         format!("{},node-{1}.part-2,node-{1}.part-3", cluster.backup_files(i, &format!("share.{name}"))[0], i + 1)
     };
-    let (mut python, out) = (std::process::Command::new("python3"), format!("{name}.hex"));
+    let mut python = std::process::Command::new("python3");
+    let out = format!("{name}.hex");
     let done =
         python.args(["-c", script, &out, &share(0), &share(1)]).current_dir(cluster.dir.path()).output().unwrap();
     assert!(done.status.success(), "{done:?}");

@@ -45,10 +45,8 @@ pub async fn drill(cluster: &Cluster) {
 
     // A bad backup that only decryption can distinguish from a good one.
     let file = cluster.file(&cluster.backup_files(0, "share.fast")[0]);
-    let (real, key) = (
-        tally_backup_dir::read_backup(&file).unwrap(),
-        tally_backup_dir::read_key(&cluster.file("node-1.pem")).unwrap(),
-    );
+    let real = tally_backup_dir::read_backup(&file).unwrap();
+    let key = tally_backup_dir::read_key(&cluster.file("node-1.pem")).unwrap();
     let wrong = share::draft(&share::record(&real).unwrap(), &real.label.node, SecretBytes::new(vec![1; 32]));
     let wrong = Backup::seal(wrong, &key, real.created_at, &mut rand::rng()).unwrap();
     cluster.copy_backups(0, "copy", "certificate.hot");

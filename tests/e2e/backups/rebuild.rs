@@ -35,7 +35,8 @@ async fn lose_all_machines(cluster: &mut Cluster) {
     bootstrap(cluster);
     serve(cluster, &[0, 1, 2]).await;
     let client = cluster.client("payouts-1");
-    let (hot, fast) = (create_hot(&client).await, create_fast(&client).await);
+    let hot = create_hot(&client).await;
+    let fast = create_fast(&client).await;
     create(&client, "gone", Scheme::Ed25519, Purpose::Message).await;
     create_stale_backups(cluster).await;
 
@@ -162,7 +163,8 @@ async fn create_stale_backups(cluster: &Cluster) {
             })
             .await;
     }
-    let (old, new) = (&cluster.backup_files(0, "share.fast.1")[0], &cluster.backup_files(1, "share.fast.2")[0]);
+    let old = &cluster.backup_files(0, "share.fast.1")[0];
+    let new = &cluster.backup_files(1, "share.fast.2")[0];
     for line in [format!("tally backup verify {old}"), format!("tally-recover export fast {old} {new} --dry-run")] {
         assert_eq!(cluster.run_json(1, &line)["reason"], "OLDER_EPOCH");
     }

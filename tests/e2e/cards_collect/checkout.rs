@@ -37,9 +37,13 @@ async fn checkout_in_chromium_charges_the_card_and_leaves_it_in_no_file_trace_or
     create_domain(&cluster.at(0), &processor::domain_spec()).await.unwrap();
 
     // With different hosts, the browser treats the two as separate sites.
-    let (root, library, shop_port) = (cluster.dir.path().to_owned(), stock::python_library(), ports::free());
-    let (shop, address) = (record(shop_port, &root.join("shop.traffic")), format!("127.0.0.2:{}", ports::free()));
-    let (shop_url, form) = (format!("http://{shop}"), format!("http://{address}/shops/tea"));
+    let root = cluster.dir.path().to_owned();
+    let library = stock::python_library();
+    let shop_port = ports::free();
+    let shop = record(shop_port, &root.join("shop.traffic"));
+    let address = format!("127.0.0.2:{}", ports::free());
+    let shop_url = format!("http://{shop}");
+    let form = format!("http://{address}/shops/tea");
     let settings = format!("listen = \"{address}\"\nurl = \"http://{address}\"");
     let _collector = Collector::start(&configure(&cluster, "collect.toml", &settings, "[\"cards\"]", &shop_url));
     let python = || {
@@ -78,8 +82,8 @@ async fn checkout_in_chromium_charges_the_card_and_leaves_it_in_no_file_trace_or
 /// Starts a proxy for a local port that appends all traffic to a file, and returns its address.
 fn record(port: u16, file: &Path) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (address, file) =
-        (listener.local_addr().unwrap(), File::options().create(true).append(true).open(file).unwrap());
+    let address = listener.local_addr().unwrap();
+    let file = File::options().create(true).append(true).open(file).unwrap();
     let copy = |mut from: TcpStream, mut to: TcpStream, mut file: File| {
         let mut buffer = vec![0; 64 * 1024];
         while let Ok(count @ 1..) = from.read(&mut buffer) {
@@ -93,7 +97,9 @@ fn record(port: u16, file: &Path) -> String {
         for visitor in listener.incoming().flatten() {
             let shop = TcpStream::connect(("127.0.0.1", port)).unwrap();
             for (from, to) in [(&visitor, &shop), (&shop, &visitor)] {
-                let (from, to, file) = (from.try_clone().unwrap(), to.try_clone().unwrap(), file.try_clone().unwrap());
+                let from = from.try_clone().unwrap();
+                let to = to.try_clone().unwrap();
+                let file = file.try_clone().unwrap();
                 std::thread::spawn(move || copy(from, to, file));
             }
         }
@@ -103,7 +109,8 @@ fn record(port: u16, file: &Path) -> String {
 
 /// `customer` has the session cookie and the saved card token of the browser's customer.
 fn charges_each_order_once(shop: &str, customer: &Value, processor: &TestProcessor) {
-    let (ada, card) = (customer["cookie"].as_str().unwrap(), format!("token={}", customer["token"].as_str().unwrap()));
+    let ada = customer["cookie"].as_str().unwrap();
+    let card = format!("token={}", customer["token"].as_str().unwrap());
     let send = |cookie: &str, request: &str, body: &str| {
         http(shop, request, &format!("origin: http://{shop}\r\ncookie: {cookie}\r\n"), body)
     };
@@ -114,7 +121,8 @@ fn charges_each_order_once(shop: &str, customer: &Value, processor: &TestProcess
         assert_eq!(send(cookie, &format!("POST {order}"), &format!("{card}&amount=1&last4=<b>")).0, 303);
         send(cookie, &format!("GET {order}"), "").2
     };
-    let (before, first) = (processor.count(), order(ada));
+    let before = processor.count();
+    let first = order(ada);
     let foreign = format!("origin: http://example.org\r\ncookie: {ada}\r\n");
     assert_eq!(http(shop, &format!("POST {first}"), &foreign, &card).0, 403);
     let bob = header(send("", "POST /login", "").1, "Set-Cookie: ");

@@ -78,7 +78,8 @@ async fn right_removal_is_time_locked_without_blocking_bundles(cluster: &Cluster
         let roster = String::from_utf8(before.files["roster.toml"].clone()).unwrap();
         before.next(version, ("roster.toml", &entry_of(&roster, "reader"), ""), &[ALICE, BOB])
     };
-    let (loss, urgent) = (without_reader(first, 2), first.next(3, RESTRICTIVE, &[ALICE, BOB]));
+    let loss = without_reader(first, 2);
+    let urgent = first.next(3, RESTRICTIVE, &[ALICE, BOB]);
     let proposed = admins::propose(&cluster.at(0), &loss).await.unwrap().proposal;
     assert_eq!((proposed.state.as_str(), proposed.tightens), ("waiting", false));
     assert_eq!(admins::propose(&cluster.at(0), &urgent).await.unwrap().proposal.state, "active");

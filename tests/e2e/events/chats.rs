@@ -17,7 +17,8 @@ fn refused_requests(events: &[String]) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backlog_is_combined_into_paced_teams_cards_and_split_into_nats_batches() {
     let mut cluster = Cluster::prepare(3);
-    let (receiver, nats) = (Receiver::start(None).await, Nats::start(&cluster).await);
+    let receiver = Receiver::start(None).await;
+    let nats = Nats::start(&cluster).await;
     nats.make_stream().await;
     start(&mut cluster, 0).await;
     // One page of the log then has more events than NATS may leave unacknowledged.

@@ -17,7 +17,8 @@ const CLIENT: &str = "cert = \"client.pem\"\nkey = \"client.key\"\n";
 
 /// Starts a proxy that connects every tunnel to `port`. Returns its URL and the requests that it has received.
 async fn start_proxy(port: u16) -> (String, Arc<Mutex<String>>) {
-    let (listener, requests) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Arc::<Mutex<String>>::default());
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let requests = Arc::<Mutex<String>>::default();
     let result = (format!("http://{}", listener.local_addr().unwrap()), requests.clone());
     tokio::spawn(async move {
         while let Ok((mut client, _)) = listener.accept().await {
@@ -42,7 +43,8 @@ async fn start_proxy(port: u16) -> (String, Arc<Mutex<String>>) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sinks_use_proxies_client_certificates_and_other_server_names() {
     let mut cluster = Cluster::prepare(3);
-    let (authority, dir) = (&cluster.authority, &cluster.nodes[0].dir);
+    let authority = &cluster.authority;
+    let dir = &cluster.nodes[0].dir;
     let server = authority.renew_as("spiffe://test/x", &authority.issue("spiffe://test/x"), |params| {
         params.subject_alt_names = vec![rcgen::SanType::DnsName("ledger.invalid".try_into().unwrap())];
     });

@@ -119,7 +119,8 @@ async fn sink_is_unreachable_for_a_day_and_a_week(cluster: &mut Cluster, receive
 async fn a_reload_moves_a_sink_and_changes_its_secret(cluster: &mut Cluster, receiver: &Receiver, emitted: &[String]) {
     let next = "whsec_c2Vjb25kIHNlY3JldCwgb2YgMjQgYnl0ZXMgYW5kIG1vcmU=";
     write_secret(&cluster.nodes[0].dir.join("both"), format!("{SECRET}\r\n{next}\r\n").as_bytes());
-    let (before, usual) = (receiver.deliveries("gone").len(), receiver.webhook("gone", REQUESTS));
+    let before = receiver.deliveries("gone").len();
+    let usual = receiver.webhook("gone", REQUESTS);
     sinks::configure(cluster, 0, &usual);
     start(cluster, 0).await;
     for (wrong, reported) in [
@@ -163,7 +164,8 @@ async fn a_reload_moves_a_sink_and_changes_its_secret(cluster: &mut Cluster, rec
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_event_is_lost_when_node_or_server_is_killed_during_delivery() {
     let mut cluster = Cluster::prepare(3);
-    let (receiver, mut nats) = (Receiver::start(None).await, Nats::start(&cluster).await);
+    let receiver = Receiver::start(None).await;
+    let mut nats = Nats::start(&cluster).await;
     receiver.set_response("ledger", ScriptedResponse::Delayed(Duration::from_millis(20)));
     sinks::configure(&cluster, 0, &(receiver.webhook("ledger", REQUESTS) + &nats.sink(REQUESTS)));
     start(&mut cluster, 0).await;

@@ -35,7 +35,8 @@ impl Cluster {
 
     /// Sets one setting of `[archive]` to a TOML value, or removes it. An empty name removes the section.
     pub fn set_archive(&self, i: usize, name: &str, value: Option<&str>) {
-        let (file, start) = (self.nodes[i].dir.join("node.toml"), format!("archive.{name}"));
+        let file = self.nodes[i].dir.join("node.toml");
+        let start = format!("archive.{name}");
         let text = std::fs::read_to_string(&file).unwrap();
         let others: String = text.split_inclusive('\n').filter(|line| !line.starts_with(&start)).collect();
         std::fs::write(file, value.map(|value| format!("{start} = {value}\n")).unwrap_or_default() + &others).unwrap();
@@ -57,7 +58,8 @@ impl Cluster {
 
     /// Waits until the archive status of node `i` satisfies `wanted`.
     pub async fn wait_for_archive(&self, i: usize, wanted: impl Fn(&ArchiveInfo) -> bool) -> ArchiveInfo {
-        let (client, mut last) = (self.at(i), String::new());
+        let client = self.at(i);
+        let mut last = String::new();
         wait_for(&format!("node {i} reports the expected archive status"), async || {
             let status = client.archive(None).await;
             // The output of a failed test then ends with the status that did not fit.
@@ -73,7 +75,8 @@ impl Cluster {
 
     /// Adds at least `entries` entries to the log of signer `i` alone, by requests that the policy denies.
     pub async fn fill_log(&self, i: usize, entries: u64) {
-        let (auditor, client) = (self.at(i), self.client_at("reader", i));
+        let auditor = self.at(i);
+        let client = self.client_at("reader", i);
         let log_size = async || auditor.archive(None).await.unwrap().log_size;
         let deny = async |_| {
             let spec = super::requests::in_hsm_of(i, tally_domain::HsmScheme::Ed25519, tally_domain::Purpose::Message);

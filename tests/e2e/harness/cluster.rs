@@ -195,7 +195,9 @@ impl Cluster {
     fn roster(&self, identities: &[VerifyingKey]) -> String {
         let mut text = format!("cluster = \"{CLUSTER}\"\n");
         for (n, identity) in self.nodes.iter().zip(identities) {
-            let (name, role, spki_sha256) = (n.name.clone(), NodeRole::parse(n.role).unwrap(), n.tls.spki.clone());
+            let name = n.name.clone();
+            let role = NodeRole::parse(n.role).unwrap();
+            let spki_sha256 = n.tls.spki.clone();
             let entry =
                 NodeEntry { name, role, address: n.listen_address(), identity: identity.to_string(), spki_sha256 };
             text += &entry.to_toml();
@@ -401,7 +403,9 @@ impl NodeProcess {
 
     pub(super) fn write_config(&self) {
         self.tls.write(&self.dir, "node");
-        let (name, port, hsm) = (&self.name, self.port, &self.hsm);
+        let name = &self.name;
+        let port = self.port;
+        let hsm = &self.hsm;
         // Clusters of the last release keep the default, so that an upgrade is tested with presignatures.
         let signing = if self.program == programs::path("tallyd") { NO_PRESIGNATURES } else { "" };
         let config = format!(

@@ -49,7 +49,8 @@ impl Cluster {
     /// Configures `[recovery]` for node `i`, from its next start on. A replacement machine reuses the recovery key and
     /// backup directory.
     pub fn enable_backups(&self, i: usize) {
-        let (name, backup_dir) = (&self.nodes[i].name, backup_dir(i));
+        let name = &self.nodes[i].name;
+        let backup_dir = backup_dir(i);
         if !self.file(&backup_dir).exists() {
             std::fs::create_dir(self.file(&backup_dir)).unwrap();
             let parts = [1, 2, 3].map(|part| format!("--part {name}.part-{part}")).join(" ");
@@ -81,7 +82,8 @@ impl Cluster {
         // A running node replaces files after each use of a KEK, so retry until the copy is consistent.
         loop {
             std::fs::create_dir(self.file(to)).unwrap();
-            let (before, files) = (stamps(), self.backup_files(i, ""));
+            let before = stamps();
+            let files = self.backup_files(i, "");
             let copied = files.iter().chain([&key]).filter(|file| !file.contains(without)).try_for_each(copy);
             if stamps() == before {
                 return copied.unwrap();
@@ -108,7 +110,8 @@ impl Cluster {
 
     /// Waits until the backup status of node `i` satisfies `wanted`.
     pub async fn wait_for_backups(&self, i: usize, wanted: impl Fn(&BackupsInfo) -> bool) -> BackupsInfo {
-        let (client, mut last) = (self.at(i), String::new());
+        let client = self.at(i);
+        let mut last = String::new();
         wait_for(&format!("node {i} reports the expected backups"), async || {
             let report = client.backups().await;
             // The output of a failed test then ends with the report that did not fit.

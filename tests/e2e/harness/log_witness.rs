@@ -49,7 +49,8 @@ impl LogWitness {
         // The final space gives an empty passphrase.
         run(dir.path(), "ssh-keygen", "-q -t ed25519 -f key -N ");
         run(dir.path(), "ssh-add", "key");
-        let (verifier_key, name) = (String::new(), name.into());
+        let verifier_key = String::new();
+        let name = name.into();
         let mut this = Self { verifier_key, name, port: ports::free(), server: None, _agent: agent, dir };
         this.launch();
         this
@@ -80,7 +81,8 @@ impl LogWitness {
 
     /// Registers the log that has this verifier key.
     pub fn register(&self, log_key: &str) {
-        let (program, origin) = (stock::go_tools().join("witnessctl"), log_key.split('+').next().unwrap());
+        let program = stock::go_tools().join("witnessctl");
+        let origin = log_key.split('+').next().unwrap();
         run(self.dir.path(), &program, &format!("add-log -origin {origin}"));
         run(self.dir.path(), &program, &format!("add-key -origin {origin} -key {log_key}"));
     }
@@ -103,7 +105,8 @@ impl TimestampAuthority {
         let key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout tsa.key";
         run(dir.path(), "openssl", &format!("req -x509 -config tsa.cnf {key} -out tsa.pem"));
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (port, path) = (listener.local_addr().unwrap().port(), dir.path().to_owned());
+        let port = listener.local_addr().unwrap().port();
+        let path = dir.path().to_owned();
         tokio::spawn(async move {
             // One connection at a time, because the calls of OpenSSL share their files.
             while let Ok((tcp, _)) = listener.accept().await {

@@ -92,7 +92,8 @@ impl Cluster {
     pub fn new_machine(&mut self, i: usize, role: &'static str) -> RosterNode {
         let port = (i < self.nodes.len()).then(|| {
             let old = self.nodes.remove(i);
-            let (dir, port) = (old.dir.clone(), old.port);
+            let dir = old.dir.clone();
+            let port = old.port;
             drop(old);
             std::fs::remove_dir_all(dir).unwrap();
             port

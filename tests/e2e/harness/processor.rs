@@ -42,7 +42,8 @@ pub async fn start(spec: ClusterSpec<'_>, rules: &str) -> (Cluster, TestProcesso
 /// Starts a processor, and prepares a cluster without launching it. It has `rules` beside the usual ones,
 /// and so permits no forward unless they do.
 pub fn prepare(spec: ClusterSpec<'_>, rules: &str) -> (Cluster, TestProcessor) {
-    let (cluster, processor) = (Cluster::prepare_with(spec), TestProcessor::start(Tls::Modern).unwrap());
+    let cluster = Cluster::prepare_with(spec);
+    let processor = TestProcessor::start(Tls::Modern).unwrap();
     let policy = cluster.dir.path().join("policy");
     append(&policy.join("policy.cedar"), rules);
     write_routes(&policy, DOMAIN, &processor);

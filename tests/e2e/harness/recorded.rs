@@ -44,7 +44,8 @@ impl Recording {
 
     /// Gives node `i` its fixed address, and a certificate for it.
     pub fn fix_address(&self, cluster: &Cluster, i: usize) {
-        let (node, address) = (&cluster.nodes[i], self.address(i));
+        let node = &cluster.nodes[i];
+        let address = self.address(i);
         let profiles = cluster.clients.keys().map(|id| cluster.file(id).join("profile.toml"));
         for file in profiles.chain([node.dir.join("node.toml"), cluster.file("policy/roster.toml")]) {
             replace(&file, &format!("127.0.0.1:{}\"", node.port), &format!("{address}\""));

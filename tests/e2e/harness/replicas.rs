@@ -41,7 +41,9 @@ pub async fn prepare(cluster: &Cluster, urls: &[String]) -> Vec<Replica> {
     let node = &cluster.nodes[0];
     let usual = std::fs::read_to_string(node.dir.join("node.toml")).unwrap();
     let make = |(i, url): (usize, &String)| {
-        let (name, port, direct) = (format!("replica-{i}"), ports::free(), ports::free());
+        let name = format!("replica-{i}");
+        let port = ports::free();
+        let direct = ports::free();
         let text = usual
             .replace(&format!(":{}\"", node.port), &format!(":{port}\""))
             .replace("\"data\"", &format!("\"{name}\""));
@@ -62,7 +64,8 @@ pub async fn prepare(cluster: &Cluster, urls: &[String]) -> Vec<Replica> {
 async fn load_balance(listener: TcpListener, ports: Arc<[u16]>) {
     let next = AtomicUsize::new(0);
     while let Ok((mut caller, _)) = listener.accept().await {
-        let (first, ports) = (next.fetch_add(1, Ordering::Relaxed), ports.clone());
+        let first = next.fetch_add(1, Ordering::Relaxed);
+        let ports = ports.clone();
         tokio::spawn(async move {
             for port in ports.iter().cycle().skip(first % ports.len()).take(ports.len()) {
                 if let Ok(mut replica) = TcpStream::connect(("127.0.0.1", *port)).await {

@@ -32,7 +32,8 @@ impl S3Server {
     }
 
     fn serve(scheme: &str, tls_files: &[&str]) -> Self {
-        let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new());
+        let dir = tempfile::tempdir().unwrap();
+        let authority = Authority::new();
         std::fs::write(dir.path().join("ca.pem"), authority.pem()).unwrap();
         authority.issue("test://s3").write(dir.path(), "server");
         let mut command = Command::new(stock::moto());

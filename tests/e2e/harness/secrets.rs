@@ -37,7 +37,9 @@ fn prefix_index(window: &[u8]) -> usize {
 
 impl Default for Secrets {
     fn default() -> Self {
-        let (windows, public, none) = (HashSet::new(), HashSet::new(), vec![false; 1 << 16]);
+        let windows = HashSet::new();
+        let public = HashSet::new();
+        let none = vec![false; 1 << 16];
         Self { windows, prefixes: none.clone(), public, texts: Vec::new(), text_prefixes: none, sample: Vec::new() }
     }
 }
@@ -119,8 +121,8 @@ impl Secrets {
     pub fn assert_detectable_in(&self, description: &str, haystack: &[u8]) {
         let middle = haystack.len() / 2;
         let half = SAMPLE_BYTES / 2;
-        let (before, behind) =
-            (&haystack[middle.saturating_sub(half)..middle], &haystack[middle..haystack.len().min(middle + half)]);
+        let before = &haystack[middle.saturating_sub(half)..middle];
+        let behind = &haystack[middle..haystack.len().min(middle + half)];
         for form in encodings(&self.sample) {
             let planted = [before, b" ", form.as_slice(), b" ", behind].concat();
             assert!(self.find_in(&planted).is_some(), "a secret in {description} would not be found");
@@ -172,7 +174,8 @@ fn numbers(haystack: &[u8]) -> impl Iterator<Item = Vec<u8>> {
 }
 
 fn unescaped(haystack: &[u8]) -> Vec<u8> {
-    let (mut out, mut rest) = (Vec::with_capacity(haystack.len()), haystack);
+    let mut out = Vec::with_capacity(haystack.len());
+    let mut rest = haystack;
     while let Some((byte, behind)) = rest.split_first() {
         let (byte, behind) = match (byte, behind) {
             (b'\\', [b'x', high, low, behind @ ..]) => match hex::decode([*high, *low]).as_deref() {

@@ -35,7 +35,8 @@ const MESSAGE_WAIT_MAX: Duration = Duration::from_secs(120);
 
 /// Replaces a node's sinks, from its next start or reload on.
 pub fn configure(cluster: &Cluster, i: usize, sinks: &str) {
-    let (dir, mark) = (&cluster.nodes[i].dir, "# sinks\n");
+    let dir = &cluster.nodes[i].dir;
+    let mark = "# sinks\n";
     if !dir.join("secret").exists() {
         write_secret(&dir.join("secret"), SECRET.as_bytes());
         write_secret(&dir.join("password"), PASSWORD.as_bytes());
@@ -153,7 +154,8 @@ impl Receiver {
 
     async fn start_with(tls: Option<&IssuedCert>, clients: Arc<dyn ClientCertVerifier>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (port, scheme) = (listener.local_addr().unwrap().port(), if tls.is_some() { "https" } else { "http" });
+        let port = listener.local_addr().unwrap().port();
+        let scheme = if tls.is_some() { "https" } else { "http" };
         let acceptor = tls.map(|tls| {
             let cert = CertificateDer::from_pem_slice(tls.cert.as_bytes()).unwrap();
             let key = PrivateKeyDer::from_pem_slice(tls.key.as_bytes()).unwrap();
@@ -165,7 +167,8 @@ impl Receiver {
         let served = this.clone();
         tokio::spawn(async move {
             while let Ok((tcp, _)) = listener.accept().await {
-                let (this, acceptor) = (served.clone(), acceptor.clone());
+                let this = served.clone();
+                let acceptor = acceptor.clone();
                 tokio::spawn(async move {
                     let service = hyper::service::service_fn(|request| this.clone().handle(request));
                     let http = hyper::server::conn::http1::Builder::new();
@@ -185,7 +188,8 @@ impl Receiver {
         let (head, body) = request.into_parts();
         let body = String::from_utf8(body.collect().await?.to_bytes().to_vec()).unwrap();
         let answer = {
-            let (mut paths, path) = (self.paths.lock().unwrap(), head.uri.path().trim_start_matches('/'));
+            let mut paths = self.paths.lock().unwrap();
+            let path = head.uri.path().trim_start_matches('/');
             paths.deliveries.entry(path.into()).or_default().push(Delivery {
                 headers: head.headers,
                 body: body.clone(),
@@ -256,7 +260,8 @@ pub struct Nats {
 
 impl Nats {
     pub async fn start(cluster: &Cluster) -> Self {
-        let (dir, port) = (cluster.dir.path().join("nats"), ports::free());
+        let dir = cluster.dir.path().join("nats");
+        let port = ports::free();
         std::fs::create_dir(&dir).unwrap();
         cluster.authority.issue("spiffe://test/nats").write(&dir, "nats");
         let mut config = std::fs::File::create(dir.join("conf")).unwrap();

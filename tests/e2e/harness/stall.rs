@@ -20,7 +20,8 @@ pub struct StalledDisk(PathBuf);
 impl Cluster {
     /// Starts all nodes with production timings, so that [`Self::stall_disk`] works.
     pub async fn launch_with_faulty_disks(&mut self) {
-        let (source, library) = (self.dir.path().join("stall.c"), self.dir.path().join("stall.so"));
+        let source = self.dir.path().join("stall.c");
+        let library = self.dir.path().join("stall.so");
         std::fs::write(&source, include_str!("stall.c")).unwrap();
         assert!(
             Command::new("cc").args(["-shared", "-fPIC", "-o"]).args([&library, &source]).status().unwrap().success()

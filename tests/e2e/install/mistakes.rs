@@ -25,7 +25,8 @@ async fn a_start_without_the_data_disk_is_refused_and_leaves_nothing() {
     assert_prints(&cluster, 1, &format!("{TALLYD} --accept-restore node-9"), "peers are node-2, node-3");
     assert_prints(&cluster, 1, &format!("{TALLYD} --accept-restore node-1"), "its own restore");
 
-    let (data, disk) = (cluster.file("node-1/data"), cluster.file("disk"));
+    let data = cluster.file("node-1/data");
+    let disk = cluster.file("disk");
     fs::rename(&data, &disk).unwrap();
     assert!(cluster.refuses_to_start(0).contains("contains no store") && !data.exists());
     fs::create_dir_all(data.join("lost+found")).unwrap();

@@ -202,7 +202,8 @@ fn is_synced_with(node: &Value, count: usize) -> bool {
 
 #[test]
 fn the_pages_own_commands_install_a_cluster_and_replace_a_lost_node() {
-    let (mut reader, install) = (Reader::new(), commands(INSTALL));
+    let mut reader = Reader::new();
+    let install = commands(INSTALL);
     assert!(INSTALL.contains(&format!("takes {} commands", install.len())), "there are {}", install.len());
     install.iter().for_each(|command| reader.follow(command));
     reader.site.until("node status", |_| true);

@@ -43,7 +43,8 @@ pub fn spend(wallet: &Wallet, coins: u32, payees: Vec<ScriptBuf>) -> Psbt {
         let spent = TxOut { value: Amount::from_sat(COIN_SATOSHIS), script_pubkey };
         let source = TxIn { script_sig: rand::random::<[u8; 16]>().to_vec().into(), ..TxIn::default() };
         let previous = transaction(vec![source], vec![spent.clone()]);
-        let (previous_output, sequence) = (OutPoint::new(previous.compute_txid(), 0), Sequence::ENABLE_RBF_NO_LOCKTIME);
+        let previous_output = OutPoint::new(previous.compute_txid(), 0);
+        let sequence = Sequence::ENABLE_RBF_NO_LOCKTIME;
         let mut input = Input { witness_utxo: Some(spent), non_witness_utxo: Some(previous), ..Input::default() };
         let origin = (fingerprint, steps.into_iter().map(ChildNumber::from).collect());
         let key = PublicKey::from_slice(&key).unwrap();
@@ -69,9 +70,11 @@ pub fn assert_valid(psbt: &Psbt, final_transaction: &[u8]) {
         script_pubkey_len: spent.script_pubkey.len() as u32,
         value: spent.value.to_sat() as i64,
     };
-    let (utxos, flags): (Vec<_>, _) = (spent.iter().map(utxo).collect(), VERIFY_ALL_PRE_TAPROOT | VERIFY_TAPROOT);
+    let utxos: Vec<_> = spent.iter().map(utxo).collect();
+    let flags = VERIFY_ALL_PRE_TAPROOT | VERIFY_TAPROOT;
     for index in (0..spent.len()).rev().step_by(spent.len().div_ceil(CHECKED_INPUTS)) {
-        let (script, value) = (spent[index].script_pubkey.as_bytes(), spent[index].value.to_sat());
+        let script = spent[index].script_pubkey.as_bytes();
+        let value = spent[index].value.to_sat();
         assert_eq!(verify_with_flags(script, value, final_transaction, Some(&utxos), index, flags), Ok(()), "{index}");
     }
 }

@@ -40,7 +40,8 @@ pub async fn an_impostor_cannot_lead_itself_to_a_share(cluster: &Cluster) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wrong_term_names_its_dealer() {
     let (cluster, fast) = &mut start_with_fast().await;
-    let (lie, before) = (cluster.dir.path().join("cheat"), record(cluster, 0, "fast"));
+    let lie = cluster.dir.path().join("cheat");
+    let before = record(cluster, 0, "fast");
     std::fs::write(&lie, "deal seal").unwrap();
     cluster.kill(1);
     start(cluster, 1, &[("TALLY_CHEAT", lie.to_str().unwrap())]).await;
@@ -67,7 +68,8 @@ async fn collect_votes(cluster: &Cluster, intent: &SignedIntent) -> v1::Announce
     let record = database(cluster, 0).query_row(sql, [], |row| row.get(0)).unwrap();
     let request = v1::ProposeEpochRequest { order: Some(forwarded_request(cluster, intent)), record };
     let read = |reported: v1::Statement| SignedMessage::decode(reported.encode_to_vec().as_slice()).unwrap();
-    let (mut statements, mut votes) = (Vec::new(), Vec::new());
+    let mut statements = Vec::new();
+    let mut votes = Vec::new();
     for i in 0..4 {
         let mut peer = PeerServiceClient::new(raw::as_node(cluster, 4, i).await);
         wait_sessions_idle(cluster, [i]).await;
@@ -113,7 +115,8 @@ async fn report(cluster: &Cluster, intent: &SignedIntent, epoch: u32) -> Result<
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn peers_of_another_epoch_are_refused() {
     let (cluster, _) = &start_with_fast().await;
-    let (intent, active) = (cluster.at(0).seal(message_params("stale")).unwrap(), record(cluster, 0, "fast").epoch.0);
+    let intent = cluster.at(0).seal(message_params("stale")).unwrap();
+    let active = record(cluster, 0, "fast").epoch.0;
     let mut peer = PeerServiceClient::new(raw::as_node(cluster, 1, 0).await);
     for epoch in [0, 1, active - 1, active + 1] {
         let proposal = v1::ProposeSignRequest {
@@ -149,7 +152,8 @@ fn insert_synced_row(cluster: &Cluster, i: usize, intent: &SignedIntent) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_id_has_one_signature_across_a_reshare() {
     let (cluster, fast) = &mut start_with_fast().await;
-    let (seal, yields) = (cluster.at(0), RequestId([9; 16]));
+    let seal = cluster.at(0);
+    let yields = RequestId([9; 16]);
     for i in 2..5 {
         let too_long = seal.seal(message_params("long").request_id(yields).valid_for(3_600_000)).unwrap();
         assert_eq!(reason(signature(cluster, i, &too_long).await), Reason::ValidityTooLong);

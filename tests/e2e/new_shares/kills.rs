@@ -21,7 +21,8 @@ async fn a_node_dies_at_each_write() {
     create_reshared(cluster, "hot", Scheme::EcdsaSecp256k1, Purpose::Transaction).await;
     [0, 1].into_iter().for_each(|i| accept_repair(cluster, i, "*", 2));
     let all = std::env::var_os("TALLY_ALL_KILLS").is_some();
-    let (joins, entries) = (reshare(3, &[0, 1, 2, 3]), reshare(2, &[0, 3, 4]));
+    let joins = reshare(3, &[0, 1, 2, 3]);
+    let entries = reshare(2, &[0, 3, 4]);
     let operations = [ShareChange::Refresh, ShareChange::Repair([node(2)].into()), joins.clone()];
     let victims = if all { &[0, 1, 2][..] } else { &[0, 2] };
     let of_holder = failpoints(&["epoch-prepare", "epoch-vote", "epoch-switch", "epoch-erased"]);
@@ -70,7 +71,8 @@ async fn wait_backed_up(cluster: &Cluster, i: usize) {
 
 /// Checks that the key signs, under the public key that it has always had.
 async fn assert_signs(client: &Client, record: &KeyRecord) {
-    let (name, public_key) = (record.name.clone(), client.key(&record.name).await.unwrap().public_key);
+    let name = record.name.clone();
+    let public_key = client.key(&record.name).await.unwrap().public_key;
     let params = if record.scheme == Scheme::EcdsaSecp256k1 {
         pay(0, 1)
     } else {
@@ -93,9 +95,10 @@ async fn arm(cluster: &mut Cluster, victim: usize, failpoint: &str) {
 
 async fn crash_at(cluster: &mut Cluster, name: &str, failpoint: &str, victim: usize, operation: &ShareChange) {
     arm(cluster, victim, failpoint).await;
-    let (intent, before) = (change_intent(cluster, name, operation.clone()), record(cluster, 0, name));
-    let (description, client) =
-        (format!("{name}: {operation:?}, node {victim} at {failpoint}"), cluster.client("payouts-1"));
+    let intent = change_intent(cluster, name, operation.clone());
+    let before = record(cluster, 0, name);
+    let description = format!("{name}: {operation:?}, node {victim} at {failpoint}");
+    let client = cluster.client("payouts-1");
     println!("{description}");
     // The response depends on whether the change needed the victim. The victim's crash shows that the change reached
     // that write.
@@ -125,10 +128,12 @@ async fn crash_at(cluster: &mut Cluster, name: &str, failpoint: &str, victim: us
 
 async fn crash_during_discard(cluster: &mut Cluster, failpoint: &str, victim: usize) {
     arm(cluster, victim, failpoint).await;
-    let (intent, before) = (change_intent(cluster, "fast", ShareChange::Refresh), record(cluster, victim, "fast"));
+    let intent = change_intent(cluster, "fast", ShareChange::Refresh);
+    let before = record(cluster, victim, "fast");
     prepare_shares(cluster, &intent).await;
     // The victim may die before it answers; the others' promises are enough. Without them the share stays for minutes.
-    let (id, leader) = (intent.request_id(), if victim == 0 { 1 } else { 0 });
+    let id = intent.request_id();
+    let leader = if victim == 0 { 1 } else { 0 };
     cluster.at(leader).cancel_request(id).await.unwrap();
     cluster.wait_for_crash(victim).await;
     start(cluster, victim, &[]).await;

@@ -9,7 +9,8 @@ use tally_client::{RequestParams, RequestState, SignedIntent};
 use tally_domain::{HsmScheme, Purpose, Reason, Scheme};
 
 async fn assert_tombstone_at(cluster: &Cluster, i: usize, intent: &SignedIntent) {
-    let (client, id) = (cluster.at(i), intent.request_id());
+    let client = cluster.at(i);
+    let id = intent.request_id();
     assert_eq!(client.request(id).await.unwrap().state, RequestState::Completed(None));
     let used_ids = client.used_ids(&intent.intent().key, &[id]).await.unwrap();
     assert_eq!(used_ids.used, [(id, Some(intent.intent().digest()))]);

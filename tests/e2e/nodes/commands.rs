@@ -52,7 +52,8 @@ fn the_commands_replace_a_node_of_a_development_cluster() {
 
     run("policy nodes d/policy --remove node-1 --remove node-2", 2, "1 of the nodes would remain");
     run("policy nodes d/policy --remove node-1 --dry-run", 0, "cannot be replaced");
-    let (identity, tls) = (admins::admin(9).verifying_key(), "9".repeat(64));
+    let identity = admins::admin(9).verifying_key();
+    let tls = "9".repeat(64);
     let card = format!(
         "cluster = 'dev'\n[[node]]\nname = 'node-2'\nrole = 'signer'\naddress = '127.0.0.1:{}'\nidentity = '{identity}'\n\
          tls_spki_sha256 = '{tls}'\n",

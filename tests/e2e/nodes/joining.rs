@@ -69,7 +69,8 @@ pub async fn signing_continues_during_a_replacement(
     let is_done = Arc::new(AtomicBool::new(false));
     let signing = tokio::spawn({
         let leaders = [0, JOINER].map(|i| cluster.client("payouts-1").only(i).unwrap());
-        let (is_done, fast) = (is_done.clone(), fast.to_vec());
+        let is_done = is_done.clone();
+        let fast = fast.to_vec();
         async move {
             loop {
                 let is_last = is_done.load(Ordering::Relaxed);

@@ -16,7 +16,8 @@ pub async fn complete_and_charge(
     created: &Fixtures,
     active: &mut TestBundle,
 ) -> TestBundle {
-    let (client, (domain, token)) = (cluster.at(0), &created.cards[0]);
+    let client = cluster.at(0);
+    let (domain, token) = &created.cards[0];
     if active.bundle.edition() < Edition::Three {
         assert_eq!(code(update(&client, domain, (token, None), 0, expiring("2030-04")).await), "EDITION_TOO_OLD");
         assert_eq!(
@@ -27,7 +28,8 @@ pub async fn complete_and_charge(
 
     let next = permit_charges(cluster, processor, created, active).await;
     for (domain, token) in &created.cards {
-        let (route, card) = (format!("pay-{domain}"), (token, None));
+        let route = format!("pay-{domain}");
+        let card = (token, None);
         assert_eq!(code(charge(&client, (domain, &route), card).await), "CARD_INCOMPLETE");
         assert_eq!(update(&client, domain, card, 0, expiring("2030-04")).await.unwrap(), 1);
         assert_eq!(charge(&client, (domain, &route), card).await.unwrap().status, 200);

@@ -24,7 +24,8 @@ async fn deleting_any_permit_that_an_entry_relies_on_is_a_finding() {
 }
 
 async fn delete_each_permit(cluster: &Cluster, chain: &[TestBundle]) {
-    let (bundles, logs) = (admins::bundles(&chain.iter().collect::<Vec<_>>()), export_logs(cluster).await);
+    let bundles = admins::bundles(&chain.iter().collect::<Vec<_>>());
+    let logs = export_logs(cluster).await;
     let trusted = TrustedInputs::from(chain[0].bundle.roster()).with_bundles(&bundles);
     let kinds = [
         "card-action",

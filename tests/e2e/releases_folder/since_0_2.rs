@@ -45,7 +45,8 @@ pub struct Servers {
 /// have written nothing.
 pub async fn prepare(cluster: &Cluster, version: &str, facts: &Value) -> Servers {
     backups_decrypt(cluster, facts);
-    let (database, receiver) = (load_journal(cluster, version), Receiver::start(None).await);
+    let database = load_journal(cluster, version);
+    let receiver = Receiver::start(None).await;
     sinks::configure(cluster, 0, &(sink(&receiver) + &store_section(cluster, version, &database)));
     // Without its own copy, the node must build its store from the snapshot and the journal.
     std::fs::rename(cluster.file("node-1/data"), cluster.file("released-copy")).unwrap();
@@ -75,7 +76,8 @@ fn backups_decrypt(cluster: &Cluster, facts: &Value) {
 }
 
 async fn the_replaced_node_signs_with_its_new_share(cluster: &Cluster, facts: &Value) {
-    let (client, public_key) = (cluster.at(2), hex::decode(facts["reshared"].as_str().unwrap()).unwrap());
+    let client = cluster.at(2);
+    let public_key = hex::decode(facts["reshared"].as_str().unwrap()).unwrap();
     let backing = client.key(&key(RESHARED)).await.unwrap().backing;
     let KeyBacking::Threshold { threshold, epoch, .. } = backing else { panic!("{backing:?}") };
     assert_eq!((threshold.t(), threshold.n(), epoch), (3, 3, Epoch(3)));

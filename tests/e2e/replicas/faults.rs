@@ -55,7 +55,8 @@ async fn pay_until_limit(client: Client, progress: &Progress) -> Vec<(SignedInte
 }
 
 async fn tokenize_until_stopped(clients: Vec<Client>, progress: &Progress) -> Vec<CardToken> {
-    let (mut tokens, mut turns) = (Vec::new(), clients.iter().cycle());
+    let mut tokens = Vec::new();
+    let mut turns = clients.iter().cycle();
     let mut pace = tokio::time::interval(CARD_INTERVAL);
     pace.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     while !progress.stop.load(SeqCst) {
@@ -73,7 +74,8 @@ async fn tokenize_until_stopped(clients: Vec<Client>, progress: &Progress) -> Ve
 
 /// Waits until a card and a payment have succeeded, and returns while more payments are in flight.
 async fn wait_for_progress(progress: &Progress) {
-    let (cards, payments) = (progress.cards.load(SeqCst), progress.payments.load(SeqCst));
+    let cards = progress.cards.load(SeqCst);
+    let payments = progress.payments.load(SeqCst);
     wait_until("a card is kept", async || progress.cards.load(SeqCst) > cards).await;
     progress.payments_allowed.store(payments + BETWEEN_FAULTS, SeqCst);
     wait_until("a payment is signed", async || progress.payments.load(SeqCst) > payments).await;
@@ -88,7 +90,8 @@ async fn crashes_hangs_and_partitions_cause_no_double_signing_overspending_or_lo
     let limits = format!("[[limit]]\nid = \"day\"\nasset = \"USDC\"\nmax = \"{LIMIT}\"\nper = \"24h\"\n");
     // Three voters of three: no payment is signed without the node that has the replicas.
     let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 0, limits: Some(&limits) });
-    let (mut server, receiver) = (Postgres::start(ports::free()), Receiver::start(None).await);
+    let mut server = Postgres::start(ports::free());
+    let receiver = Receiver::start(None).await;
     sinks::configure(&cluster, 0, &receiver.webhook("all", "events = [\"request\"]"));
     let relays = [(); 3].map(|()| Relay::to(server.port));
     let mut all = replicas::prepare(&cluster, &relays.each_ref().map(|relay| url(&[relay.port], DB))).await;
@@ -97,7 +100,8 @@ async fn crashes_hangs_and_partitions_cause_no_double_signing_overspending_or_lo
     let (first, _) = owner(&cluster, &all, None, 2).await;
     cluster.wait_serving(1).await;
     cluster.wait_serving(2).await;
-    let (client, progress) = (cluster.client("payouts-1"), Progress::default());
+    let client = cluster.client("payouts-1");
+    let progress = Progress::default();
     let hot = create_hot(&client).await;
     make_cards(&client).await;
     let paying = pay_until_limit(client.clone(), &progress);

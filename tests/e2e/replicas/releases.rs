@@ -23,7 +23,8 @@ fn move_with_release(replica: &Replica, to: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicas_are_upgraded_one_by_one_and_can_be_rolled_back() {
-    let (mut cluster, server) = (released::prepare_unsigned(), Postgres::start(ports::free()));
+    let mut cluster = released::prepare_unsigned();
+    let server = Postgres::start(ports::free());
     let mut all = replicas::prepare(&cluster, &vec![url(&[server.port], DB); 3]).await;
     server.sql(DB, "DROP SCHEMA public CASCADE; CREATE SCHEMA public");
     all[0].wipe();

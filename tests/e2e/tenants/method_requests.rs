@@ -187,7 +187,8 @@ impl Caller {
         let scope = |name| Scope::Key(key(name));
         let one = match call {
             "CreateKey" => {
-                let (scheme, purpose) = (Scheme::Ed25519, Purpose::Message);
+                let scheme = Scheme::Ed25519;
+                let purpose = Purpose::Message;
                 let shares = KeySpec { scheme, threshold: Threshold::new(2, 2).unwrap(), purpose };
                 let hsm_key = in_hsm_of(0, HsmScheme::Ed25519, purpose);
                 let both = |name| {
@@ -198,7 +199,8 @@ impl Caller {
                 return requests.map(|params| self.intent_request(params)).collect();
             }
             "PrepareImport" => {
-                let (scheme, purpose) = (Scheme::Ed25519, Purpose::Message);
+                let scheme = Scheme::Ed25519;
+                let purpose = Purpose::Message;
                 let spec = KeySpec { scheme, threshold: Threshold::new(2, 2).unwrap(), purpose }.to_bytes();
                 v1::PrepareImportRequest { name: objects.signing_keys[1].into(), spec }.encode_to_vec()
             }

@@ -103,7 +103,8 @@ async fn imported_wallets_keep_their_addresses_and_spend_from_them() {
 
     let anvil = Anvil::start().await;
     anvil.fund(&addresses[4], 9_000_000).await;
-    let (fees, to) = (EvmFees::Legacy { gas_price: 30_000_000_000 }, Some(parse_evm_address(ERC20_ADDRESS).unwrap()));
+    let fees = EvmFees::Legacy { gas_price: 30_000_000_000 };
+    let to = Some(parse_evm_address(ERC20_ADDRESS).unwrap());
     let input = erc20_transfer_input(parse_evm_address(VENDOR).unwrap(), amount(2_000_000));
     let fields = EvmFields { chain_id: CHAIN, nonce: 0, fees, gas_limit: 90_000, to, value: amount(0), input };
     let params = RequestParams::sign_evm(key("evm"), &format!("eip155:{CHAIN}"), evm_unsigned(&fields));

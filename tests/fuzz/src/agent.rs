@@ -9,7 +9,8 @@ pub const DICTIONARY: &[&str] =
 
 pub fn call(input: &[u8]) -> Verdict {
     let mut parts = input.splitn(2, |byte| *byte == b'\n');
-    let (path, body) = (String::from_utf8_lossy(parts.next().unwrap_or_default()), parts.next().unwrap_or_default());
+    let path = String::from_utf8_lossy(parts.next().unwrap_or_default());
+    let body = parts.next().unwrap_or_default();
     match read_call(&path, body) {
         Ok(()) => Verdict::Accepted(path.starts_with("/v1/transit/").to_string()),
         Err(detail) => {

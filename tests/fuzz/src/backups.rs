@@ -60,7 +60,9 @@ fn manifest_file() -> Backup {
 /// Returns the stored example file with a different header. Encrypting anew would produce different bytes in each run.
 fn with_header(Draft { label, fields, wrapped, .. }: Draft) -> Backup {
     let mut backup = Backup::parse(SHARE).unwrap();
-    (backup.label, backup.fields, backup.wrapped) = (label, fields, wrapped);
+    backup.label = label;
+    backup.fields = fields;
+    backup.wrapped = wrapped;
     backup
 }
 
@@ -88,7 +90,8 @@ pub fn file(bytes: &[u8]) -> Verdict {
 
 /// A share, a certificate, a manifest, and a domain's file.
 pub fn files() -> Vec<Vec<u8>> {
-    let (record, (key, cert)) = (share::record(&Backup::parse(SHARE).unwrap()).unwrap(), world::boot_key_and_cert(1));
+    let record = share::record(&Backup::parse(SHARE).unwrap()).unwrap();
+    let (key, cert) = world::boot_key_and_cert(1);
     let certificate =
         KeyCertificate { signed_records: vec![SignedMessage::sign("record", record.to_bytes(), &key, &cert)] };
     let certificate =
@@ -197,7 +200,8 @@ fn grant(bytes: &[u8]) -> Result<String, RecoveryError> {
 
 /// Parses arbitrary bytes as a manifest that the machine has validly signed.
 fn manifest_body(bytes: &[u8]) -> Result<String, RecoveryError> {
-    let (mut file, (key, cert)) = (manifest_file(), world::boot_key_and_cert(1));
+    let mut file = manifest_file();
+    let (key, cert) = world::boot_key_and_cert(1);
     let signed = SignedMessage::sign(MANIFEST_TYPE, bytes.to_vec(), &key, &cert);
     file.fields.insert("manifest".into(), hex::encode(signed.encode_to_vec()));
     Ok(Manifest::verify(&file)?.1.keys.len().to_string())
@@ -207,10 +211,8 @@ fn key_image(bytes: &[u8]) -> Result<String, RecoveryError> {
     let file = sealed(BackupKind::Kek, bytes)?;
     let key =
         Reader { find: &|_| Some(file.clone()), decryptor: &FixedKeyOpener }.key(&world::key_name(), file.digest())?;
-    let (keys_without_backup, copies) = (
-        hsm_backup::keys_without_backup(&key.image),
-        key.live_keys.iter().filter_map(|live| key.image.wrapped_copy(*live)),
-    );
+    let keys_without_backup = hsm_backup::keys_without_backup(&key.image);
+    let copies = key.live_keys.iter().filter_map(|live| key.image.wrapped_copy(*live));
     assert_eq!(
         keys_without_backup.len() + copies.count(),
         key.live_keys.len(),
@@ -240,7 +242,8 @@ pub fn recovery_inputs() -> Vec<Vec<u8>> {
     let (_, value) = bech32::decode(&String::from_utf8_lossy(RECOVERY_SHARE).replace([' ', '\n'], "")).unwrap();
     let receipt = Receipt { proven: [Digest([1; 32]).to_string()].into(), ..Receipt::default() };
     let manifest = SignedMessage::decode(manifest_file().hex_field("manifest").unwrap().as_slice()).unwrap();
-    let (object, state) = (vec![1; 16], KekState::Enabled.as_str().into());
+    let object = vec![1; 16];
+    let state = KekState::Enabled.as_str().into();
     let domain_keys = vec![DomainKeyImage { number: 1, object: vec![2; 16], state: 1, ..DomainKeyImage::default() }];
     let image = KeyImage {
         record: bodies::hsm_record().to_bytes(),

@@ -114,7 +114,8 @@ fn assert_disperse(arguments: &[DynSolValue], movements: &[&Movement]) {
 /// The batches that viem has built, except for a Safe's single calls.
 pub fn examples() -> Vec<Vec<u8>> {
     let example = |vector: &Value| {
-        let (tx, message) = (&vector["transaction"], &vector["typed"]["message"]);
+        let tx = &vector["transaction"];
+        let message = &vector["typed"]["message"];
         let (envelope, data) = match (tx.get("data"), message.get("callData")) {
             (Some(data), _) => (TRANSACTION, data),
             (_, Some(data)) => (USER_OPERATION, data),

@@ -198,7 +198,8 @@ pub fn vote_with_reservations() -> VoteBody {
 
 fn outcome() -> Outcome {
     let Cancellation { cluster, tenant, client, request_id, intent_digest, .. } = cancellation();
-    let (progress, transaction) = (Progress::Sent, "0xfeed".into());
+    let progress = Progress::Sent;
+    let transaction = "0xfeed".into();
     Outcome { cluster, tenant, client, request_id, intent_digest, progress, transaction, at: NOW }
 }
 

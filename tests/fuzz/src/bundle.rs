@@ -241,7 +241,8 @@ pub fn contract_call(input: &[u8]) -> Verdict {
     };
     let why = "contract call with a selector".to_owned();
     let facts = Facts::Opaque(OpaqueFacts { call: Some(call), ..OpaqueFacts::new("eip155:1", CONTRACT, why) });
-    let (client, key) = (ClientId::parse("payout-service").unwrap(), KeyName::parse("hot").unwrap());
+    let client = ClientId::parse("payout-service").unwrap();
+    let key = KeyName::parse("hot").unwrap();
     let request = DecisionRequest {
         client: &client,
         key: &key,

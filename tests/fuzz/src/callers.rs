@@ -28,7 +28,8 @@ struct Fixture {
 
 static FIXTURE: LazyLock<Fixture> = LazyLock::new(|| {
     let mut roster = world::roster();
-    let (node, client) = (self_signed("spiffe://test/node/node-1"), self_signed("spiffe://test/client/payouts"));
+    let node = self_signed("spiffe://test/node/node-1");
+    let client = self_signed("spiffe://test/client/payouts");
     roster.nodes[0].tls_spki_sha256 = spki(&node).unwrap();
     roster.clients[0].tls_spki_sha256 = vec![spki(&client).unwrap()];
     Fixture { roster, certificates: vec![node, client] }

@@ -82,7 +82,8 @@ pub fn content(bytes: &[u8]) -> Verdict {
 }
 
 pub fn contents() -> Vec<Vec<u8>> {
-    let (token, number) = (|| CardToken::parse("tok_abcdefghijkl").unwrap(), b"4111111111111111");
+    let token = || CardToken::parse("tok_abcdefghijkl").unwrap();
+    let number = b"4111111111111111";
     let details = CardDetails::new().expiry(CardExpiry::new(4, 2030).unwrap()).holder("Zoë").transaction_id("MCC1");
     let record = CardRecord::new(Pan::parse(number).unwrap(), &details.check().unwrap().0).unwrap();
     let forward = |amount| ForwardCall::new(token(), RouteName::parse("pay").unwrap(), amount, Digest([7; 32]));

@@ -132,7 +132,8 @@ pub fn record(bytes: &[u8]) -> Verdict {
 }
 
 pub fn records() -> Vec<Vec<u8>> {
-    let ((files, run), now) = (&*OPENED, UnixMillis(2));
+    let (files, run) = &*OPENED;
+    let now = UnixMillis(2);
     let step = |outcome| run.draft_step(&run.tasks[0], [("f".into(), "v".into())].into(), outcome, now).unwrap();
     let except = |proposal| run.draft_exception(proposal, "R", now).unwrap();
     let newcomer = Person { name: "n".parse().unwrap(), full_name: "n".into(), key: key("n").verifying_key().into() };

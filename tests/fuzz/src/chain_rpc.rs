@@ -22,7 +22,8 @@ pub const DICTIONARY: &[&str] = &[
 /// A result must be one that a second decoder finds under the call's ID. An error must be safe to display.
 pub fn response(input: &[u8]) -> Verdict {
     let Some((selector, body)) = input.split_first() else { return Verdict::Refused("empty".into()) };
-    let (url, status) = (format!("https://rpc.example/{API_KEY}"), STATUSES[usize::from(*selector) % STATUSES.len()]);
+    let url = format!("https://rpc.example/{API_KEY}");
+    let status = STATUSES[usize::from(*selector) % STATUSES.len()];
     let answers = tally_chain_rpc::read_response::<Quantity>(&url, status, body, 2);
     for (answer, id) in answers.iter().zip(1..) {
         match answer {

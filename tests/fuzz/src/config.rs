@@ -142,7 +142,8 @@ pub fn files() -> Vec<Vec<u8>> {
     let profile = include_str!("../../../hsm-adapter/profiles/softhsm-2.6.toml");
     let client = "tenant = \"acme\"\nclient = \"payouts\"\ncluster = \"c\"\nendpoints = [\"https://127.0.0.1:1\"]\n\
                   ca = \"a\"\ncert = \"b\"\nkey = \"c\"\nintent_key = \"d\"\n";
-    let (ed25519, p256) = (format!("ed25519:{}\n", "0b".repeat(32)), format!("p256:{}", "0c".repeat(32)));
+    let ed25519 = format!("ed25519:{}\n", "0b".repeat(32));
+    let p256 = format!("p256:{}", "0c".repeat(32));
     let params = DoctorParams {
         module: "/m.so".into(),
         label: "a".into(),
@@ -160,7 +161,8 @@ pub fn files() -> Vec<Vec<u8>> {
         todo: Some("go".into()),
     };
     let report = Report { findings: vec![finding], capability: None, serial: None, usable: Some(false) };
-    let (params, report) = (serde_json::to_string(&params).unwrap(), serde_json::to_string(&report).unwrap());
+    let params = serde_json::to_string(&params).unwrap();
+    let report = serde_json::to_string(&report).unwrap();
     let all = [
         (5, params.as_str()),
         (6, report.as_str()),

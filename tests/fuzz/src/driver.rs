@@ -101,7 +101,8 @@ const FINE_SHRINK_BYTES: usize = 16;
 pub fn shrink(target: &Target, failing: &[u8]) -> Vec<u8> {
     let hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(|_| {}));
-    let (mut best, mut tries) = (failing.to_vec(), 0);
+    let mut best = failing.to_vec();
+    let mut tries = 0;
     let mut chunk = best.len() / 2;
     while chunk > 0 && tries < SHRINK_ATTEMPTS {
         let mut at = 0;
@@ -128,13 +129,15 @@ mod tests {
     /// zero.
     fn planted() -> Target {
         fn run(bytes: &[u8]) -> Verdict {
-            let (mut rest, mut pieces) = (bytes, 0);
+            let mut rest = bytes;
+            let mut pieces = 0;
             while let Some((length, behind)) = rest.split_first() {
                 let Some((piece, behind)) = behind.split_at_checked(usize::from(*length)) else {
                     return Verdict::Refused(format!("cut after {pieces}"));
                 };
                 assert!(piece.len() != 9 || piece[0] != 0, "planted");
-                (rest, pieces) = (behind, (pieces + 1).min(9));
+                rest = behind;
+                pieces = (pieces + 1).min(9);
             }
             Verdict::Accepted(format!("{pieces} pieces"))
         }

@@ -55,7 +55,8 @@ fn sign(kind: &Kind, link: &mut Link<'_>) -> Result<Option<Vec<Signature>>, Faul
     let partials = |side, presignatures| {
         batch::partials(presignatures, &NATIVE_KEY.party_share(party(side)), &NATIVE_KEY.chain_code, &inputs).unwrap()
     };
-    let ((mut combiner, _), (_, sent)) = (partials(HONEST, own), partials(FUZZED, other));
+    let (mut combiner, _) = partials(HONEST, own);
+    let (_, sent) = partials(FUZZED, other);
     let combined = combiner.add(party(FUZZED), &link.carry(sent));
     assert!(combined.as_ref().err().is_none_or(|fault| fault.culprit().is_some()), "two signers, and no culprit");
     combined
@@ -67,9 +68,12 @@ fn presign(kind: &Kind, link: &mut Link<'_>) -> Result<[Option<Presignatures>; 2
     batch::receive_offer(Some(&mut handshakes[FUZZED]), party(HONEST), &own_offer).unwrap();
     batch::receive_offer(Some(&mut handshakes[HONEST]), party(FUZZED), &link.carry(other_offer))?;
     let id = session(kind.protocol, Scheme::EcdsaSecp256k1, EcdsaEngine::Native);
-    let (shares, mut rng) = (SIDES.map(|side| NATIVE_KEY.party_share(party(side))), StdRng::seed_from_u64(1));
+    let shares = SIDES.map(|side| NATIVE_KEY.party_share(party(side)));
+    let mut rng = StdRng::seed_from_u64(1);
     let bodies = |outgoing: Vec<Outgoing>| Vec::from_iter(outgoing.into_iter().map(|message| message.bytes));
-    let (mut machines, mut first, mut done) = (Vec::new(), [Vec::new(), Vec::new()], [None, None]);
+    let mut machines = Vec::new();
+    let mut first = [Vec::new(), Vec::new()];
+    let mut done = [None, None];
     for (side, handshake) in handshakes.into_iter().enumerate() {
         let (machine, outgoing) =
             BatchOffline::start(&shares[side], &signers(), id, kind.presignatures, Some(handshake), &mut rng)?;

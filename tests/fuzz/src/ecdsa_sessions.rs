@@ -56,13 +56,14 @@ fn sign(is_pooled: bool, link: &mut Link<'_>) -> Result<Verdict, Verdict> {
 
 /// Makes one presignature for the fuzzed member, which leads, and takes it from both pools.
 fn presign(link: &mut Link<'_>) -> Result<[Presigned; 2], Verdict> {
-    let (pools, engine) = (SIDES.map(|side| Arc::new(Pool::new(node(side), 1))), EcdsaEngine::Native);
+    let pools = SIDES.map(|side| Arc::new(Pool::new(node(side), 1)));
+    let engine = EcdsaEngine::Native;
     let record = Arc::new(FIXTURE.record.clone());
     let scope = PoolScope::new(&record, engine, &node(FUZZED), &inputs(HONEST, link).members);
     let started = SIDES.map(|side| {
         let SignInputs { share, pairings, boot, members, signers, leader, .. } = inputs(side, link);
-        let (refill, record) =
-            (pools[side].clone().begin_refill(scope.clone(), record.scheme).unwrap(), record.clone());
+        let refill = pools[side].clone().begin_refill(scope.clone(), record.scheme).unwrap();
+        let record = record.clone();
         let inputs =
             PresignInputs { record, share, engine, pairings, boot, members, signers, leader, count: 1, refill };
         let mut rng = StdRng::seed_from_u64(10 + side as u64);
@@ -77,7 +78,8 @@ fn presign(link: &mut Link<'_>) -> Result<[Presigned; 2], Verdict> {
 
 /// Runs both members of a session. Returns the honest member's output, or the verdict on its failure.
 fn run([own, other]: [Started; 2], link: &mut Link<'_>) -> Result<Option<SessionOutput>, Verdict> {
-    let (mut sessions, mut outputs) = ([own.0, other.0], [None, None]);
+    let mut sessions = [own.0, other.0];
+    let mut outputs = [None, None];
     let exchanged = link.exchange([own.1, other.1], |side, bytes| {
         let mut out = Output::default();
         sessions[side].message(&FIXTURE, &node(1 - side), bytes, &mut out).map(|done| {
@@ -85,7 +87,8 @@ fn run([own, other]: [Started; 2], link: &mut Link<'_>) -> Result<Option<Session
             out.sent
         })
     });
-    let ([session, _], [output, _]) = (sessions, outputs);
+    let [session, _] = sessions;
+    let [output, _] = outputs;
     exchanged.map(|()| output).map_err(|error| check_failure(session, &error, &node(FUZZED)))
 }
 

@@ -49,7 +49,8 @@ fn decode_with_alloy(signed: &[u8]) -> AlloyFields {
     fn parts<T: RlpEcdsaDecodableTx + Transaction>(mut list: &[u8]) -> AlloyFields {
         let (tx, _) = T::rlp_decode_with_signature(&mut list).unwrap();
         assert!(list.is_empty());
-        let (to, value) = (tx.to().map(|to| to.into_array()), tx.value().to_be_bytes());
+        let to = tx.to().map(|to| to.into_array());
+        let value = tx.value().to_be_bytes();
         AlloyFields { chain_id: tx.chain_id(), to, value, input: tx.input().to_vec() }
     }
     match signed[0] {

@@ -101,8 +101,10 @@ impl Fixture {
 
     /// Returns node 1's log after key generation and one signature.
     pub fn log(&self) -> Vec<Vec<u8>> {
-        let (me, verified_intent) = (Self::node(1), self.verified_intent());
-        let (boot, intent) = (&self.boots[&me], verified_intent.intent().clone());
+        let me = Self::node(1);
+        let verified_intent = self.verified_intent();
+        let boot = &self.boots[&me];
+        let intent = verified_intent.intent().clone();
         let permit = self.permit(verified_intent.clone(), SessionKind::Sign);
         let before = [
             EventBody::Boot {
@@ -133,8 +135,10 @@ impl Fixture {
 
     /// Returns node 1's signed checkpoint over arbitrary entries.
     pub fn checkpoint(entries: &[Vec<u8>]) -> String {
-        let (cluster, me) = (cluster(), Self::node(1));
-        let (mut frontier, key) = (Frontier::new(), identity(&me));
+        let cluster = cluster();
+        let me = Self::node(1);
+        let mut frontier = Frontier::new();
+        let key = identity(&me);
         entries.iter().for_each(|entry| frontier.append(merkle::leaf_hash(entry)));
         let checkpoint = Checkpoint::from_frontier(&cluster, &me, &frontier);
         let signature = key.sign(&checkpoint.unsigned_note());
@@ -352,7 +356,8 @@ fn run_actions<R>(
     out: &mut Output,
     mut act: impl FnMut(Effect) -> Result<Vec<Action<R>>, SessionError>,
 ) -> Result<Option<R>, SessionError> {
-    let (mut actions, mut done) = (VecDeque::from(first), None);
+    let mut actions = VecDeque::from(first);
+    let mut done = None;
     while let Some(action) = actions.pop_front() {
         match action {
             Action::Send { bytes, .. } => out.sent.push(bytes),

@@ -45,13 +45,16 @@ pub fn files() -> Vec<Vec<u8>> {
     let key = bodies::record();
     let spec = KeySpec { scheme: key.scheme, threshold: key.threshold, purpose: key.purpose };
     let target = ImportTarget::new(key.cluster, key.tenant, key.name, spec, key.participants.clone()).unwrap();
-    let (boot_key, cert) = (SigningKey::ed25519(&[1; 32]), Envelope::default());
+    let boot_key = SigningKey::ed25519(&[1; 32]);
+    let cert = Envelope::default();
     let sign = |node| OneTimeKey::sign(target.clone(), node, vec![1; 8], UnixMillis(1), &boot_key, &cert);
     let request = ImportRequest::new(key.participants.into_iter().map(sign).collect()).unwrap();
-    let (secret, mut rng) = (SecretBytes::new(vec![7; 32]), rand::rngs::StdRng::seed_from_u64(1));
+    let secret = SecretBytes::new(vec![7; 32]);
+    let mut rng = rand::rngs::StdRng::seed_from_u64(1);
     let dealt = tally_mpc::import::deal(spec.scheme, spec.threshold, &secret, &mut rng).unwrap();
     let split =
         SplitFile::new(ImportParams::new(&request, &dealt, key.chain_code), vec![vec![2; 8]; dealt.shares.len()]);
-    let (request, split) = (request.to_text(), split.to_text());
+    let request = request.to_text();
+    let split = split.to_text();
     vec![unarmor(0, &request), unarmor(1, &split), request.into_bytes(), split.into_bytes()]
 }

@@ -27,7 +27,8 @@ pub const DICTIONARY: &[&str] = &["eip155:1", "acme", "node-1", "hot", "\u{8}\u{
 
 /// Reads bytes that the client has signed as the body of an intent.
 pub fn intent(bytes: &[u8]) -> Verdict {
-    let (key, other) = (world::client(), world::identity(1));
+    let key = world::client();
+    let other = world::identity(1);
     let envelope = key.seal(PAYLOAD_TYPE, bytes.to_vec());
     let read = Intent::open(&envelope, &key.verifying_key());
     assert_eq!(read, Intent::open(&envelope, &key.verifying_key()), "decoding is not deterministic");
@@ -60,7 +61,9 @@ pub fn intents() -> Vec<Vec<u8>> {
     let payroll = world::intent(Action::Sign, ContentKind::Iso20022, Vec::new());
     let detached = Intent { detached: ContentRef::of(b"<Document/>"), ..payroll };
     let message = world::intent(Action::Sign, ContentKind::Message, b"hello".to_vec());
-    let (source, model, verdict) = ("risk".parse().unwrap(), "m1".parse().unwrap(), "low".parse().ok());
+    let source = "risk".parse().unwrap();
+    let model = "m1".parse().unwrap();
+    let verdict = "low".parse().ok();
     let attestation = Attestation {
         source,
         subject: message.digest(),
@@ -127,7 +130,8 @@ pub fn specs() -> Vec<Vec<u8>> {
     let wrap = |call| WrapSpec { context: context.clone(), call }.to_bytes();
     let lift = FreezeName { by: world::node(1), id: FreezeId([5; 16]) };
     let purpose = || "refund".to_owned();
-    let (card, token) = (Digest([7; 32]), CardToken::parse("tok_a").unwrap());
+    let card = Digest([7; 32]);
+    let token = CardToken::parse("tok_a").unwrap();
     let import = Some(Import { id: RequestId([1; 16]), source: card });
     let domain = DomainSpec {
         domain: TokenDomain { tenant: world::tenant(), name: DomainName::parse("cards").unwrap() },

@@ -29,7 +29,8 @@ pub fn token(input: &[u8]) -> Verdict {
         return Verdict::Accepted("content".into());
     }
     let Some(at) = input.iter().position(|byte| *byte == b'\n') else { return signing_input(input) };
-    let (header, claims) = (&input[..at], &input[at + 1..]);
+    let header = &input[..at];
+    let claims = &input[at + 1..];
     if let Ok(claims) = str::from_utf8(claims)
         && let Ok(built) = jwt::signing_input(("ES256", "kid"), claims, (1, 2), &[0; 16])
         && let Ok(given) = serde_json::from_str::<Map<String, Value>>(claims)
@@ -46,7 +47,8 @@ fn signing_input(input: &[u8]) -> Verdict {
     let Ok(content) = &read else { return Verdict::refused(&read) };
     assert_eq!(JwtContent::from_bytes(&content.to_bytes()), read);
     assert_eq!(content.digest, Digest::of(input));
-    let (claims, facts) = (claims_of(input), &content.facts);
+    let claims = claims_of(input);
+    let facts = &content.facts;
     let text = |name: &str| claims[name].as_str().unwrap_or_default();
     assert_eq!((text("iss"), text("sub")), (&*facts.issuer, &*facts.subject));
     assert_eq!((claims["iat"].as_u64(), claims["exp"].as_u64()), (Some(facts.issued_at), Some(facts.expires_at)));

@@ -16,7 +16,8 @@ use tally_mpc::{Combiner, Fault, KeyShare, Presignature, SignInput, Signature, d
 /// independently.
 pub fn round(bytes: &[u8]) -> Verdict {
     let Some((protocol_index, edits)) = bytes.split_first() else { return Verdict::from_message("nothing") };
-    let (protocol_index, edits) = (usize::from(*protocol_index), Edits(edits));
+    let protocol_index = usize::from(*protocol_index);
+    let edits = Edits(edits);
     if protocol_index > NATIVE_KEYGEN {
         return Verdict::from_message("no protocol");
     }
@@ -91,9 +92,11 @@ pub fn input() -> SignInput {
 
 /// Verifies the signature with libsecp256k1, which the protocols do not use, or with ed25519-dalek.
 pub fn assert_verifies(key: &Key, signature: &Signature) {
-    let (share, input) = (key.share(), input());
+    let share = key.share();
+    let input = input();
     let child = derive_output(key.scheme, share.public_key(), &key.chain_code, &input.path, None).unwrap().public_key;
-    let (bytes, digest) = (signature.to_bytes(), <[u8; 32]>::try_from(input.message).unwrap());
+    let bytes = signature.to_bytes();
+    let digest = <[u8; 32]>::try_from(input.message).unwrap();
     let is_valid = match key.scheme {
         Scheme::Ed25519 => VerifyingKey::ed25519(&child).unwrap().verify(&digest, &bytes).is_ok(),
         Scheme::EcdsaSecp256k1 => {

@@ -34,7 +34,9 @@ pub fn entries() -> Vec<Vec<u8>> {
     let certificate = || QuorumCertificate { votes: vec![vote.clone()] };
     let intent = world::intent(Action::Sign, ContentKind::Message, b"hello".to_vec());
     let envelope = world::client().seal(PAYLOAD_TYPE, intent.to_bytes());
-    let (tenant, request_id, digest) = (world::tenant(), RequestId([7; 16]), Digest([1; 32]));
+    let tenant = world::tenant();
+    let request_id = RequestId([7; 16]);
+    let digest = Digest([1; 32]);
     let signed_freeze: SignedMessage = bodies::freeze().sign(&key, &cert);
     let all = [
         EventBody::Boot { boot_cert: cert.clone(), bundle: digest, version: "0.1.0".into(), machine: None },
@@ -161,7 +163,8 @@ pub fn checkpoint(bytes: &[u8]) -> Verdict {
 pub fn checkpoints() -> Vec<Vec<u8>> {
     let mut frontier = Frontier::new();
     frontier.append(Digest([1; 32]));
-    let (cluster, key) = (world::cluster(), world::identity(1));
+    let cluster = world::cluster();
+    let key = world::identity(1);
     let checkpoint = Checkpoint::from_frontier(&cluster, &world::node(1), &frontier);
     let signature = key.sign(&checkpoint.unsigned_note());
     let name = audit_checkpoint::origin(&cluster, &world::node(1));

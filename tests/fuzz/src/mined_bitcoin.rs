@@ -25,14 +25,17 @@ struct Signed {
 static SIGNED: LazyLock<Signed> = LazyLock::new(|| {
     let secp = Secp256k1::new();
     let pair = Keypair::from_seckey_slice(&secp, &[1; 32]).unwrap();
-    let (key, value, all) = (pair.public_key(), Amount::from_sat(10_000), EcdsaSighashType::All);
+    let key = pair.public_key();
+    let value = Amount::from_sat(10_000);
+    let all = EcdsaSighashType::All;
     let multisig = Builder::new().push_int(1).push_slice(key.serialize()).push_int(1).push_opcode(OP_CHECKMULTISIG);
     let [legacy, segwit, taproot] =
         [AddressType::P2pkh, AddressType::P2wpkh, AddressType::P2tr].map(|t| t.script(&key));
     let scripts = [legacy.clone(), segwit.clone(), multisig.as_script().to_p2wsh(), taproot];
     let spent = Vec::from(scripts.map(|script_pubkey| TxOut { value, script_pubkey }));
     let input = |vout| TxIn { previous_output: OutPoint::new(Txid::from_byte_array([7; 32]), vout), ..TxIn::default() };
-    let (version, lock_time) = (transaction::Version::TWO, absolute::LockTime::ZERO);
+    let version = transaction::Version::TWO;
+    let lock_time = absolute::LockTime::ZERO;
     let mut tx = bitcoin::Transaction { version, lock_time, input: (0..4).map(input).collect(), output: spent.clone() };
     let mut cache = SighashCache::new(&tx);
     let digests = vec![

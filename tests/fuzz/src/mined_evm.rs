@@ -35,7 +35,8 @@ fn signatures(block: &Block, chain: u64) -> Vec<(Address, B256)> {
 }
 
 pub fn answers() -> Vec<Vec<u8>> {
-    let (hash, address) = (B256::repeat_byte(1).to_string(), Address::repeat_byte(2).to_string());
+    let hash = B256::repeat_byte(1).to_string();
+    let address = Address::repeat_byte(2).to_string();
     let topics = [TRANSFER_TOPIC.to_string(), hash.clone(), hash.clone()];
     let log = json!({
         "address": address, "blockHash": hash, "transactionHash": hash, "logIndex": "0x0", "topics": topics, "data": hash

@@ -113,7 +113,8 @@ pub fn offers(handshakes: &[Handshake; 2]) -> [Vec<u8>; 2] {
 
 fn pair() -> [Arc<Pairings>; 2] {
     let link = Link::unpaired(Edits(&[]));
-    let (mut handshakes, mut rng) = (link.handshakes(), StdRng::seed_from_u64(99));
+    let mut handshakes = link.handshakes();
+    let mut rng = StdRng::seed_from_u64(99);
     let offers = offers(&handshakes);
     let setups = SIDES.map(|side| {
         handshakes[side].receive_offer(party(1 - side), &offers[1 - side]).unwrap();

@@ -33,7 +33,8 @@ pub fn proofs() -> Vec<Vec<u8>> {
 }
 
 fn example() -> Proof {
-    let (signer, identity) = (SigningKey::ed25519(&[8; 32]), world::identity(1));
+    let signer = SigningKey::ed25519(&[8; 32]);
+    let identity = world::identity(1);
     let VerifyingKey::Ed25519(public_key) = signer.verifying_key() else { panic!("not an Ed25519 key") };
     let body = EventBody::Completed {
         tenant: world::tenant(),

@@ -108,7 +108,8 @@ type Funds = (u64, (ScriptBuf, Output));
 
 fn example(version: i32, coins: Vec<Funds>, payments: Vec<Funds>) -> Vec<u8> {
     let pay = |satoshis, script_pubkey| TxOut { value: Amount::from_sat(satoshis), script_pubkey };
-    let (version, lock_time) = (transaction::Version(version), absolute::LockTime::ZERO);
+    let version = transaction::Version(version);
+    let lock_time = absolute::LockTime::ZERO;
     let spend = |(amount, (script, Output { redeem_script, bip32_derivation, .. })): Funds| {
         let previous =
             Transaction { version, lock_time, input: vec![TxIn::default()], output: vec![pay(amount, script)] };
@@ -125,7 +126,8 @@ fn example(version: i32, coins: Vec<Funds>, payments: Vec<Funds>) -> Vec<u8> {
 pub fn psbts() -> Vec<Vec<u8>> {
     use AddressType::{P2pkh, P2shP2wpkh, P2tr, P2wpkh};
     let bare = |script| (script, Output::default());
-    let (payee, anchor) = (|| bare(ScriptBuf::new().to_p2wsh()), || bare(ScriptBuf::new_p2a()));
+    let payee = || bare(ScriptBuf::new().to_p2wsh());
+    let anchor = || bare(ScriptBuf::new_p2a());
     let coin = |kind| (90_000, own(kind, [0, 0]));
     let payment = |kind| {
         let memo = bare(ScriptBuf::new_op_return(b"memo"));

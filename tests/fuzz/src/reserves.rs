@@ -12,7 +12,8 @@ use tally_domain::dsse::SigningKey;
 use tally_domain::{DerivationPath, Digest, Edition, Network, PayloadKind, Scheme, WalletKind};
 
 static FILES: LazyLock<Vec<ProofFile>> = LazyLock::new(|| {
-    let (secp, ed25519) = (Secp256k1::new(), SigningKey::ed25519(&[7; 32]));
+    let secp = Secp256k1::new();
+    let ed25519 = SigningKey::ed25519(&[7; 32]);
     let pair = Keypair::from_seckey_slice(&secp, &[7; 32]).unwrap();
     let key = pair.public_key().serialize();
     let edwards = hex::decode(ed25519.verifying_key().to_string().strip_prefix("ed25519:").unwrap()).unwrap();

@@ -174,7 +174,9 @@ pub struct Run {
 /// A fault that the first party detects. Faults at the second party are ignored, because it may reject replies to
 /// messages that it never sent.
 pub fn run(protocol_index: usize, transform: impl Fn(&[Vec<u8>], &[u8]) -> Vec<u8>) -> Result<Run, Fault> {
-    let (mut parties, mut queue, mut run) = (BTreeMap::new(), VecDeque::new(), Run::default());
+    let mut parties = BTreeMap::new();
+    let mut queue = VecDeque::new();
+    let mut run = Run::default();
     for party_index in [honest_party(), fuzzed_party()] {
         let (party, first) = Party::start(protocol_index, party_index);
         parties.insert(party_index, party);

@@ -36,16 +36,19 @@ pub enum SessionOutput {
 pub fn session(bytes: &[u8]) -> Verdict {
     let Some((selector, mut rest)) = bytes.split_first() else { return Verdict::from_message("nothing") };
     let Some(kind) = SESSIONS.get(usize::from(*selector)) else { return Verdict::from_message("no session") };
-    let (fixture, peer) = (&*FIXTURE, Fixture::node(2));
+    let fixture = &*FIXTURE;
+    let peer = Fixture::node(2);
     let (mut session, first) = Session::start(fixture, *kind, &Fixture::node(1));
-    let (mut sent, mut message_count) = (first.iter().map(Vec::len).sum::<usize>(), 0);
+    let mut sent = first.iter().map(Vec::len).sum::<usize>();
+    let mut message_count = 0;
     while let Some(([high, low], tail)) = rest.split_first_chunk::<2>() {
         if message_count == MESSAGES_MAX {
             break;
         }
         let length = usize::from(u16::from_be_bytes([*high, *low])).min(tail.len());
         let (message, tail) = tail.split_at(length);
-        (rest, message_count) = (tail, message_count + 1);
+        rest = tail;
+        message_count = message_count + 1;
         let mut out = Output::default();
         match session.message(fixture, &peer, message, &mut out) {
             Ok(Some(done)) => return check_output(fixture, &done),
@@ -155,15 +158,19 @@ pub struct Transcript {
 /// Runs both participants.
 pub fn run_honest(fixture: &Fixture, kind: SessionKind) -> Transcript {
     let names = [Fixture::node(1), Fixture::node(2)];
-    let (mut queue, mut sessions) = (VecDeque::new(), Vec::new());
+    let mut queue = VecDeque::new();
+    let mut sessions = Vec::new();
     for (from, name) in names.iter().enumerate() {
         let (session, first) = Session::start(fixture, kind, name);
         sessions.push(session);
         queue.extend(first.into_iter().map(|bytes| (from, bytes)));
     }
-    let (mut sent, mut entries, mut first_output) = (Vec::new(), Vec::new(), None);
+    let mut sent = Vec::new();
+    let mut entries = Vec::new();
+    let mut first_output = None;
     while let Some((from, bytes)) = queue.pop_front() {
-        let (to, mut out) = (1 - from, Output::default());
+        let to = 1 - from;
+        let mut out = Output::default();
         let done = sessions[to].message(fixture, &names[from], &bytes, &mut out);
         let done = done.unwrap_or_else(|error| panic!("{kind:?}: {error:?}"));
         queue.extend(out.sent.into_iter().map(|bytes| (to, bytes)));
@@ -180,7 +187,8 @@ pub fn run_honest(fixture: &Fixture, kind: SessionKind) -> Transcript {
 /// With a checkpoint over the mutated entries, a malicious node's log may pass, but the report must match its content.
 pub fn audit_log(bytes: &[u8]) -> Verdict {
     let Ok(entries) = parse_entries(bytes) else { return Verdict::from_message("no leaves") };
-    let (roster, node) = (FIXTURE.bundle.roster(), Fixture::node(1));
+    let roster = FIXTURE.bundle.roster();
+    let node = Fixture::node(1);
     let honest = verify_log(roster, &node, &entries, &LOG.1);
     assert_eq!(honest.is_ok(), entries == LOG.0, "the checkpoint must verify exactly the original entries");
     let checkpoint = Fixture::checkpoint(&entries);

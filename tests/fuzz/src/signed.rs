@@ -32,7 +32,8 @@ static SIGNED: LazyLock<BTreeSet<(String, Vec<u8>)>> = LazyLock::new(|| {
 /// Decodes an envelope with both the domain type and the protobuf API type, which must agree. Then verifies it with
 /// every key.
 pub fn envelope(bytes: &[u8]) -> Verdict {
-    let (domain_envelope, wire) = (Envelope::decode(bytes), v1::Envelope::decode(bytes));
+    let domain_envelope = Envelope::decode(bytes);
+    let wire = v1::Envelope::decode(bytes);
     assert_eq!(domain_envelope.is_ok(), wire.is_ok(), "the two decoders disagree");
     let Ok((domain_envelope, wire)) =
         domain_envelope.and_then(|domain_envelope| wire.map(|wire| (domain_envelope, wire)))

@@ -23,7 +23,8 @@ fn record() -> Envelope {
 pub fn file(bytes: &[u8]) -> Verdict {
     let consoles = ["node-1", "node-2"].map(|node| node.parse().unwrap()).into_iter().zip(ORIGINS.map(String::from));
     let relying_party = Arc::new(RelyingParty { id: RP_ID.into(), consoles: consoles.collect(), consoles_needed: 2 });
-    let (key, rules) = (key().verifying_key().into(), AssertionRules::AnyDevice);
+    let key = key().verifying_key().into();
+    let rules = AssertionRules::AnyDevice;
     let passkey = Passkey { id: Vec::new(), key, synced: false, relying_party, rules };
     match carried::response(&String::from_utf8_lossy(bytes), &[passkey]) {
         Ok(signed) => {

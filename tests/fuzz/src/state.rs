@@ -178,7 +178,8 @@ fn keys() -> Vec<Write> {
         sealed_share: bytes("sealed"),
         at: NOW,
     };
-    let (key, kek) = (world::key_name(), KeyName::parse("kek").unwrap());
+    let key = world::key_name();
+    let kek = KeyName::parse("kek").unwrap();
     vec![
         put(key.clone()),
         Write::ActivateKey { name: key, record: bytes("record"), certificate: bytes("certificate"), at: NOW },
@@ -189,7 +190,8 @@ fn keys() -> Vec<Write> {
 }
 
 fn peers() -> Vec<Write> {
-    let (key, peer) = (world::key_name(), world::node(2));
+    let key = world::key_name();
+    let peer = world::node(2);
     vec![
         Write::Ban { key: key.clone(), epoch: Epoch(1), peer: peer.clone(), check: "a check failed".into() },
         Write::CheckInterrupted { key: key.clone(), peer: peer.clone(), at: NOW },

@@ -59,7 +59,9 @@ impl Verdict {
 
 /// Strips quoted text and digits, leaving the part of a message that does not depend on values.
 fn strip_values(text: &str, quote: char) -> String {
-    let (mut label, mut quoted, mut escaped) = (String::new(), false, false);
+    let mut label = String::new();
+    let mut quoted = false;
+    let mut escaped = false;
     for c in text.chars() {
         quoted ^= c == quote && !escaped;
         escaped = c == '\\' && !escaped;

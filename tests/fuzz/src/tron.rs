@@ -38,7 +38,8 @@ impl<'a> Fields<'a> {
     fn of(mut bytes: &'a [u8]) -> Self {
         let mut all = Vec::new();
         while !bytes.is_empty() {
-            let ((number, kind), value) = (decode_key(&mut bytes).unwrap(), decode_varint(&mut bytes).unwrap());
+            let (number, kind) = decode_key(&mut bytes).unwrap();
+            let value = decode_varint(&mut bytes).unwrap();
             assert!(matches!(kind, WireType::Varint | WireType::LengthDelimited));
             let length = if kind == WireType::Varint { 0 } else { usize::try_from(value).unwrap() };
             all.push((number, value, bytes.split_off(..length).unwrap()));
@@ -123,7 +124,8 @@ pub fn transactions() -> Vec<Vec<u8>> {
 
 /// Whole documents, hex, and documents with only `raw_data`, in which a change is not refused as a mismatch.
 pub fn files() -> Vec<Vec<u8>> {
-    let (all, alone) = (vectors(), ["trx-memo", "usdt-with-trc10", "delegate-period", "stake"]);
+    let all = vectors();
+    let alone = ["trx-memo", "usdt-with-trc10", "delegate-period", "stake"];
     let alone = alone.map(|name| serde_json::json!({ "raw_data": all[name]["raw_data"] }));
     let others = [all["tronpy-usdt"].clone(), all["usdt"]["raw_data_hex"].clone()];
     documents().iter().chain(&alone).chain(&others).map(|one| one.to_string().into_bytes()).collect()

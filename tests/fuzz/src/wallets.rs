@@ -10,7 +10,8 @@ use tally_domain::{DerivationPath, Digest, Edition, Network, PayloadKind, Scheme
 const ED25519_KEY: &str = "5866666666666666666666666666666666666666666666666666666666666666";
 
 fn wallet() -> Wallet {
-    let (scheme, public_key) = (Scheme::Ed25519, hex::decode(ED25519_KEY).unwrap());
+    let scheme = Scheme::Ed25519;
+    let public_key = hex::decode(ED25519_KEY).unwrap();
     Wallet { scheme, public_key, chain_code: Some(Digest([1; 32])), account: DerivationPath::default() }
 }
 
@@ -21,7 +22,8 @@ fn deposit_path() -> DerivationPath {
 /// Reads a transaction of Solana, or its message, under editions 2 and 3. One of odd length names a receiving path.
 pub fn transaction(bytes: &[u8]) -> Verdict {
     let content = SolanaTransaction { transaction: bytes.into(), ..SolanaTransaction::default() }.to_bytes();
-    let (wallet, format) = (wallet(), WalletFormat::SolanaTransaction);
+    let wallet = wallet();
+    let format = WalletFormat::SolanaTransaction;
     let read =
         |edition, paths: &[_]| wallet.decode_with_receivers(edition, format, Network::Solana.chain(), &content, paths);
     let receiving_paths: Vec<_> = (bytes.len() % 2 == 1).then(deposit_path).into_iter().collect();
@@ -71,7 +73,10 @@ fn transferred(facts: &SpendFacts) -> u128 {
 /// Messages with the instructions of each edition, and with staking. Each is also a whole transaction, and has version 0.
 pub fn transactions() -> Vec<Vec<u8>> {
     let own = |path: DerivationPath| <[u8; 32]>::try_from(wallet().key_at(&path).unwrap()).unwrap();
-    let (payer, payee, mint, customer) = (own(DerivationPath::default()), own(deposit_path()), [4; 32], [3; 32]);
+    let payer = own(DerivationPath::default());
+    let payee = own(deposit_path());
+    let mint = [4; 32];
+    let customer = [3; 32];
     let known = [
         "TokenkegQfeZyiNwAJbNbGKPFXCWuBvf9Ss623VQ5DA",
         "ATokenGPvbdGVxr1b2hvZbsiqW5xWH25efTNsLJA8knL",

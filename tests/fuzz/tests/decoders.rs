@@ -157,7 +157,8 @@ fn fuzz(group: Group, divisor: u64) {
 }
 
 fn run(target: &Target, inputs: u64) -> Result<(), String> {
-    let (name, seed) = (target.name, number("SEED").unwrap_or(SEED));
+    let name = target.name;
+    let seed = number("SEED").unwrap_or(SEED);
     if let Some(file) = setting("INPUT") {
         println!("{name}: {:?}", (target.run)(&std::fs::read(file).unwrap()));
         return Ok(());

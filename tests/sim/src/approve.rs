@@ -32,7 +32,8 @@ pub(crate) struct PendingVerdict {
 impl Cluster {
     /// Schedules an approver's signed verdict on a request, to reach `node` at a random time.
     pub fn submit_verdict(&mut self, node: &NodeName, request: &Envelope, verdict: &Envelope) {
-        let (request, verdict) = (request.clone(), verdict.clone());
+        let request = request.clone();
+        let verdict = verdict.clone();
         self.pending_verdicts.push(PendingVerdict { node: node.clone(), request, verdict, tries: 0 });
     }
 
@@ -93,7 +94,8 @@ impl Cluster {
         if stored.iter().filter_map(decode_verdict).any(|e| e == *verdict) {
             return Ok(false);
         }
-        let (sign_request, now) = (self.sign_request(node, verified)?, self.clock(node));
+        let sign_request = self.sign_request(node, verified)?;
+        let now = self.clock(node);
         let approval = approval_query(&sign_request).check(&self.world.bundle, verdict, &stored, now)?;
         let now = self.now;
         let batch = verdict_batch(&approval, verdict, &self.running_node(node).boot, now);
@@ -108,7 +110,8 @@ impl Cluster {
         if journal.pending(&key).is_none_or(|row| row.leader != *node) {
             return;
         }
-        let (verdicts, now) = (journal.verdicts(&key), self.clock(node));
+        let verdicts = journal.verdicts(&key);
+        let now = self.clock(node);
         let Ok(sign_request) = self.sign_request(node, verified) else { return };
         if approval_query(&sign_request).approval_state(&self.world.bundle, &verdicts, now) == ApprovalState::Approved {
             self.call(node, verified.envelope());
@@ -175,7 +178,8 @@ impl Cluster {
         if self.nodes[node].journal.rejected_by(&key).is_some() {
             return Err(Reason::NotWaiting.into());
         }
-        let (sign_request, now) = (self.sign_request(node, verified)?, self.clock(node));
+        let sign_request = self.sign_request(node, verified)?;
+        let now = self.clock(node);
         match approval_query(&sign_request).decide(&self.world.bundle, now) {
             Err(missing) if missing.reason == Reason::ApprovalsRequired => {
                 let mut batch = self.decision_batch(node, verified, &IntentSender::Peer(from.clone()), Err(&missing));
@@ -194,7 +198,8 @@ impl Cluster {
         sign_request: &SignRequest,
         origin_node: &NodeName,
     ) {
-        let (bundle, now) = (self.world.bundle.clone(), self.now);
+        let bundle = self.world.bundle.clone();
+        let now = self.now;
         let stored = self.nodes[node].journal.verdicts(&request_key(sign_request.verified()));
         let WriteBatch { writes, log_entries: entries } = approval_query(sign_request).pending_batch(
             &bundle,
@@ -240,7 +245,8 @@ impl Cluster {
             return Ok(verified.clone());
         }
         check_not_rejected(&verdicts)?;
-        let (sign_request, now) = (self.sign_request(node, verified)?, self.clock(node));
+        let sign_request = self.sign_request(node, verified)?;
+        let now = self.clock(node);
         tally_signer::approval::check_deadline(verified.intent(), &verdicts, now)?;
         Ok(verified.clone().with_approvals(approval_query(&sign_request).valid_approvals(
             &self.world.bundle,
@@ -260,7 +266,8 @@ impl Cluster {
         if approvals.is_empty() {
             return Ok(());
         }
-        let (rows, now) = (self.journal(node).verdicts(&request_key(verified)), self.now);
+        let rows = self.journal(node).verdicts(&request_key(verified));
+        let now = self.now;
         let batch = new_approvals_batch(verified.intent(), approvals, &rows, &self.running_node(node).boot, now)?;
         if batch.log_entries.is_empty() { Ok(()) } else { self.commit(node, batch) }
     }

@@ -176,7 +176,8 @@ impl Cluster {
     /// Sets the malicious member's behaviour.
     pub fn misbehave(&mut self, behaviour: Behaviour) {
         if let Some(malicious) = &mut self.malicious_member {
-            (malicious.behaviour, malicious.silent) = (behaviour, false);
+            malicious.behaviour = behaviour;
+            malicious.silent = false;
         }
     }
 }

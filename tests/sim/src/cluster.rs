@@ -230,7 +230,8 @@ impl Cluster {
         if self.maybe_freeze(idle) || self.maybe_deliver_verdict(idle) {
             return true;
         }
-        let (arrivals, pauses) = (self.arrivals.len(), self.pauses.count());
+        let arrivals = self.arrivals.len();
+        let pauses = self.pauses.count();
         // Timeouts are much longer than pauses and network delays.
         let may_time_out = idle && pauses == 0 || self.rng.random_bool(self.faults.early_timeout);
         let timeouts = if may_time_out { self.timeouts.count() } else { 0 };

@@ -22,7 +22,9 @@ impl Cluster {
         verified: &VerifiedIntent,
         from: &IntentSender,
     ) -> WriteBatch {
-        let (envelope, digest, now) = (verified.envelope().clone(), verified.digest(), self.clock(node));
+        let envelope = verified.envelope().clone();
+        let digest = verified.digest();
+        let now = self.clock(node);
         let entry = self
             .running_node(node)
             .boot
@@ -48,7 +50,8 @@ impl Cluster {
             summary: String::new(),
             limits: Vec::new(),
         };
-        let (mut batch, now) = (self.received_batch(node, verified, from), self.clock(node));
+        let mut batch = self.received_batch(node, verified, from);
+        let now = self.clock(node);
         batch.log_entries.push(self.running_node(node).boot.log_entry(now, decided));
         batch
     }

@@ -191,7 +191,8 @@ impl<M: Machine> Driver<'_, M> {
     }
 
     async fn run(&mut self, mut actions: VecDeque<Action<M::Output>>) -> Result<M::Output, SessionError> {
-        let (host, session) = (self.host, self.inbox.session);
+        let host = self.host;
+        let session = self.inbox.session;
         loop {
             let action = actions.pop_front();
             if !matches!(action, Some(Action::Done(_))) {
@@ -209,7 +210,9 @@ impl<M: Machine> Driver<'_, M> {
                     actions.extend(self.handle(Event::Persisted(id))?);
                 }
                 Some(Action::RequestVotes { voters, envelope, approvals, body }) => {
-                    let (envelope, verdicts, body) = (Arc::from(envelope), Arc::new(approvals), Arc::new(body));
+                    let envelope = Arc::from(envelope);
+                    let verdicts = Arc::new(approvals);
+                    let body = Arc::new(body);
                     let request = Body::Vote { reply_to: ReplyTo::Session(session), envelope, verdicts, body };
                     host.with(|cluster, node| {
                         voters.iter().for_each(|voter| cluster.send(node, voter, request.clone()))

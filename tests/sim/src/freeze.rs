@@ -45,7 +45,8 @@ impl Cluster {
         let permit = permit.expect("permitted").start_uncharged().expect("no limit");
         let rule = permit.rule().to_owned();
         let mut batch = self.permit_batch(node, &verified, &rule);
-        let (id, now) = (FreezeId(self.rng.random()), self.now);
+        let id = FreezeId(self.rng.random());
+        let now = self.now;
         let boot = self.running_node(node).boot.clone();
         let frozen = permit.freeze(id, &boot, now);
         let WriteBatch { writes, log_entries: entries } = frozen.batch(&boot, now);
@@ -68,7 +69,8 @@ impl Cluster {
         let Ok((by, freeze)) = Freeze::verify(message, self.world.bundle.roster()) else { return };
         let frozen = SignedFreeze { imposed_by: by, freeze, message: message.clone() };
         if !self.nodes[node].journal.freezes().contains(&frozen.name()) {
-            let (boot, now) = (self.running_node(node).boot.clone(), self.now);
+            let boot = self.running_node(node).boot.clone();
+            let now = self.now;
             // If the write fails, the freeze is announced again.
             let _ = self.commit(node, frozen.batch(&boot, now));
         }
@@ -77,7 +79,8 @@ impl Cluster {
     /// A node receives an unfreeze certificate.
     pub(crate) fn receive_unfreeze(&mut self, node: &NodeName, certificate: &UnfreezeCertificate) {
         let Ok(unfreeze) = certificate.verify(self.world.bundle.roster()) else { return };
-        let (boot, now) = (self.running_node(node).boot.clone(), self.now);
+        let boot = self.running_node(node).boot.clone();
+        let now = self.now;
         let _ = self.commit(node, unfreeze_batch(&unfreeze, certificate, &boot, now));
     }
 
@@ -108,7 +111,8 @@ impl Cluster {
             let permit = admit_unfreeze(verified.clone(), Some(&tenant), &known, node, &self.world.bundle, self.now);
             let permit = permit.expect("permitted, and known to all").start_uncharged().expect("no limit");
             let permit_batch = self.permit_batch(node, &verified, permit.rule());
-            let (boot, now) = (self.running_node(node).boot.clone(), self.now);
+            let boot = self.running_node(node).boot.clone();
+            let now = self.now;
             let (message, vote_batch) = permit.sign_vote(&boot, now);
             for batch in [permit_batch, vote_batch] {
                 assert!(!matches!(self.commit(node, batch), Err(Interruption::Crashed)), "no faults");

@@ -167,7 +167,9 @@ impl KeygenRun {
             let (stage, missing) = session.waiting_for();
             let failure = session.fail(&SessionError::Silent { missing, stage }, START_OF_TIME);
             self.journals.get_mut(&name).expect("a node").commit(failure.batch).expect("a valid write batch");
-            let (refusal, culprits, missing) = (failure.refusal, failure.culprits, failure.missing);
+            let refusal = failure.refusal;
+            let culprits = failure.culprits;
+            let missing = failure.missing;
             failures.insert(name, ReportedFailure { refusal, culprits, missing });
         }
         failures
@@ -178,7 +180,8 @@ impl KeygenRun {
         for name in self.signers() {
             let batch = activate_batch(&created, &self.boots[&name], START_OF_TIME);
             self.journals.get_mut(&name).expect("a node").commit(batch).expect("the record that it has signed");
-            let (record, certificate) = (created.record.clone(), created.certificate.clone());
+            let record = created.record.clone();
+            let certificate = created.certificate.clone();
             self.created.insert(name, CreatedKey { record, certificate });
         }
     }
@@ -232,7 +235,9 @@ impl KeygenRun {
         let seed = self.rng.random();
         let journal = self.journals.get_mut(name).expect("a node");
         next_incarnation(journal, &self.world, name, &seed, START_OF_TIME);
-        let (key, record, at) = (created.record.name.clone(), created.record.to_bytes(), START_OF_TIME);
+        let key = created.record.name.clone();
+        let record = created.record.to_bytes();
+        let at = START_OF_TIME;
         let request = created.record.request_id;
         let pending =
             Write::PutPendingKey { name: key.clone(), request, record: record.clone(), sealed_share: Vec::new(), at };
@@ -275,7 +280,8 @@ impl KeygenRun {
 }
 
 pub(crate) fn reserve_id(permit: &Permit<impl tally_signer::request::Operation>, boot: &BootIdentity) -> WriteBatch {
-    let (intent, verified) = (permit.intent(), permit.verified());
+    let intent = permit.intent();
+    let verified = permit.verified();
     let reserve_id = ReserveId {
         tenant: intent.tenant.clone(),
         request: intent.request_id,

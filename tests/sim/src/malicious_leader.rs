@@ -103,7 +103,8 @@ impl Cluster {
     /// others.
     pub fn set_approvals(&mut self, approvals: Vec<Envelope>, false_approvals: Vec<Envelope>) {
         if let Some(attacker) = &mut self.attacker {
-            (attacker.approvals, attacker.false_approvals) = (approvals, false_approvals);
+            attacker.approvals = approvals;
+            attacker.false_approvals = false_approvals;
         }
     }
 

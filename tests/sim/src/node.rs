@@ -102,7 +102,8 @@ impl Node {
     /// Continues, without a restart, from a disk on which the keys have new shares.
     pub(crate) fn switch_shares(&mut self, journal: Journal, renews_pairings: bool) {
         let running = self.running.as_mut().expect("a node that is up");
-        (running.keys, self.journal) = (load_keys(&journal), journal);
+        running.keys = load_keys(&journal);
+        self.journal = journal;
         if renews_pairings {
             running.keys.keys().for_each(|key| running.pairings.note_new_shares(key));
         }

@@ -19,7 +19,8 @@ impl Cluster {
     /// From now on nodes make presignatures after each call. Each signer that is up fills its pool now, undisturbed.
     pub fn presign(&mut self) {
         self.presigning_enabled = true;
-        let (faults, names) = (std::mem::replace(&mut self.faults, Faults::NONE), self.world.names.clone());
+        let faults = std::mem::replace(&mut self.faults, Faults::NONE);
+        let names = self.world.names.clone();
         let up: Vec<_> = names.into_iter().filter(|name| self.is_up(name)).collect();
         up.iter().for_each(|name| self.init_pool(name));
         for name in &up {

@@ -81,9 +81,12 @@ impl Cluster {
         if !self.is_up(node) || self.archive_outages.contains(node) {
             return Ok(false);
         }
-        let (journal, now) = (self.journal(node), self.clock(node));
-        let (marks, size) = (journal.archive_marks(), journal.entries().len() as u64);
-        let (store, mut pass) = (journal.as_store(), ShrinkPass::new(Cutoff { before_entry: marks.archived, now }));
+        let journal = self.journal(node);
+        let now = self.clock(node);
+        let marks = journal.archive_marks();
+        let size = journal.entries().len() as u64;
+        let store = journal.as_store();
+        let mut pass = ShrinkPass::new(Cutoff { before_entry: marks.archived, now });
         let mut batches = std::iter::from_fn(|| pass.next_batch(&store).expect("rows"));
         if let Some(shrink) = batches.find(|batch| !batch.writes.is_empty()) {
             self.commit(node, shrink)?;
@@ -97,7 +100,8 @@ impl Cluster {
             self.history.count("drop");
         } else if size > marks.archived + 1 {
             let new = journal.entries().iter().skip(usize::try_from(marks.archived).expect("a short log"));
-            let (entries, root) = (marks.archived..size, root(&new.map(|entry| leaf_hash(entry)).collect::<Vec<_>>()));
+            let entries = marks.archived..size;
+            let root = root(&new.map(|entry| leaf_hash(entry)).collect::<Vec<_>>());
             let mut mark = batch(ArchiveWrite::Mark(SegmentRow { entries: entries.clone(), root, newest_at: now }));
             mark.log_entries.push(self.running_node(node).boot.log_entry(now, EventBody::Archived { entries, root }));
             self.commit(node, mark)?;

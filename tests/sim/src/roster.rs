@@ -71,7 +71,8 @@ impl Cluster {
     /// Publishes a bundle that selects the native ECDSA engine.
     pub fn publish_native_engine(&mut self) {
         let next = Arc::new(self.world.with_next_engine());
-        (self.history.world, self.world) = (next.clone(), next);
+        self.history.world = next.clone();
+        self.world = next;
     }
 
     fn publish(&mut self, nodes: &[RosterNode]) -> Result<(), BadRosterChange> {
@@ -79,7 +80,8 @@ impl Cluster {
         if self.disabled_guard != Some(Guard::RosterSuccession) {
             check_successor(self.world.bundle.roster(), next.bundle.roster())?;
         }
-        (self.history.world, self.world) = (next.clone(), next);
+        self.history.world = next.clone();
+        self.world = next;
         Ok(())
     }
 
@@ -125,13 +127,16 @@ impl Cluster {
 
     /// Activates the next bundle at a node, if there is one that lists its machine. Returns whether it did.
     pub fn activate_next(&mut self, this_node: &NodeName) -> bool {
-        let (world, active) = (self.world.clone(), self.bundle_at(this_node));
+        let world = self.world.clone();
+        let active = self.bundle_at(this_node);
         let Some(next) = world.bundles().find(|next| next.version() > active.version()) else { return false };
         let removed_nodes = RosterChange::between(active.roster(), next.roster()).removed;
         if removed_nodes.contains(this_node) {
             return false;
         }
-        let (bundle, previous, (envelope, certificate)) = (bundle_name(next), active.digest(), Default::default());
+        let bundle = bundle_name(next);
+        let previous = active.digest();
+        let (envelope, certificate) = Default::default();
         let write = BundleWrite::Activate { bundle, previous, envelope, certificate, at: self.now };
         self.write(this_node, batch(Write::Bundle(write))).expect("the next bundle");
         self.nodes.get_mut(this_node).expect("a node").journal.peers.retain(|peer, _| !removed_nodes.contains(peer));

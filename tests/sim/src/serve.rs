@@ -156,7 +156,8 @@ impl SimHost {
         }
         let received =
             self.with(|cluster, node| cluster.received_batch(node, &verified, &IntentSender::Peer(from.clone())));
-        let (key, bundle) = (self.key(&verified.intent().key), self.bundle());
+        let key = self.key(&verified.intent().key);
+        let bundle = self.bundle();
         self.commit(member::result_batch(received, &verified, key, result, bundle.roster(), &self.boot, self.now())?)
             .await
     }

@@ -64,20 +64,25 @@ pub struct ShareChangeRun {
 /// The present disks of a cluster that began with `genesis`.
 fn snapshot(genesis: &Genesis, cluster: &Cluster) -> Genesis {
     let journals = cluster.world.names.iter().map(|name| (name.clone(), cluster.copy_disk(name))).collect();
-    let (record, certificate) = (genesis.created.record.clone(), genesis.created.certificate.clone());
+    let record = genesis.created.record.clone();
+    let certificate = genesis.created.certificate.clone();
     Genesis { world: cluster.world.clone(), journals, created: CreatedKey { record, certificate } }
 }
 
 impl ShareChangeRun {
     /// Begins with the key of a [`World::with_new_shares`].
     pub fn new(genesis: &Genesis, seed: u64) -> Self {
-        let (world, mut disks, mut rng) =
-            (genesis.world.clone(), genesis.journals.clone(), StdRng::seed_from_u64(seed));
+        let world = genesis.world.clone();
+        let mut disks = genesis.journals.clone();
+        let mut rng = StdRng::seed_from_u64(seed);
         let boot = |(name, disk): (&NodeName, _)| {
             (name.clone(), Arc::new(next_incarnation(disk, &world, name, &rng.random(), NOW)))
         };
-        let (boots, first) = (disks.iter_mut().map(boot).collect(), genesis.created.record.clone());
-        let (disk_copies, prepared, certified) = (vec![disks[&world.names[0]].clone()], Vec::new(), Vec::new());
+        let boots = disks.iter_mut().map(boot).collect();
+        let first = genesis.created.record.clone();
+        let disk_copies = vec![disks[&world.names[0]].clone()];
+        let prepared = Vec::new();
+        let certified = Vec::new();
         Self {
             world,
             disks,
@@ -103,7 +108,8 @@ impl ShareChangeRun {
             self.check()?;
         }
         self.is_healed = true;
-        let (names, before) = (self.world.names.clone(), self.certified.len());
+        let names = self.world.names.clone();
+        let before = self.certified.len();
         names.iter().for_each(|name| self.catch_up(name));
         // The cluster must make progress whether or not the withheld certificates appear.
         if self.rng.random() {
@@ -232,7 +238,8 @@ impl ShareChangeRun {
     }
 
     fn catch_up(&mut self, node: &NodeName) {
-        let (mut reports, own) = (self.reports(), self.active(node));
+        let mut reports = self.reports();
+        let own = self.active(node);
         // Skip verifying reports that contain nothing new.
         reports.retain(|_, report| {
             report
@@ -254,7 +261,8 @@ impl ShareChangeRun {
     }
 
     fn admit(&mut self, node: &NodeName, request: &Envelope) -> Option<Arc<ClearedPermit<ChangeShares>>> {
-        let (bundle, active) = (&self.world.bundle, self.active(node));
+        let bundle = &self.world.bundle;
+        let active = self.active(node);
         let verified = admit::verify_intent(bundle, request.clone()).expect("an honest intent");
         let permit =
             admit_change(verified, KeyView::Threshold(&active), &Freezes::default(), node, bundle, NOW).ok()?;
@@ -294,12 +302,15 @@ impl ShareChangeRun {
         if self.is_malicious(leader) {
             proposal.epoch.0 = leader_permit.operation().from().epoch.0 + 1;
         }
-        let (mut sessions, mut packets, mut ready) = (BTreeMap::new(), Vec::new(), None);
+        let mut sessions = BTreeMap::new();
+        let mut packets = Vec::new();
+        let mut ready = None;
         for node in leader_permit.operation().members(&proposal, leader, NOW).expect("a shipped plan").names() {
             let permit = self.admit(&node, &request)?;
             let members = permit.operation().members(&proposal, &node, NOW).ok()?;
             let share = self.share(&node, permit.operation().from()).filter(|_| proposal.dealers.contains(&node));
-            let (boot, engine) = (self.boots[&node].clone(), self.world.bundle.ecdsa_engine());
+            let boot = self.boots[&node].clone();
+            let engine = self.world.bundle.ecdsa_engine();
             let start = SharesInputs { permit, boot, engine, proposal: proposal.clone(), members, share };
             let (mut session, first) = SharesSession::start(start, &mut self.rng);
             self.run_actions(&node, &mut session, first, &mut packets)?;
@@ -352,7 +363,8 @@ impl ShareChangeRun {
     }
 
     fn vote(&mut self, (request, record): &(Envelope, KeyRecord)) {
-        let (mut responses, mut any_permit) = (BTreeMap::new(), None);
+        let mut responses = BTreeMap::new();
+        let mut any_permit = None;
         for node in self.reachable() {
             let Some(permit) = self.admit(&node, request) else { continue };
             let Ok((vote, batch)) = permit.sign_vote(record, &self.boots[&node], NOW) else { continue };

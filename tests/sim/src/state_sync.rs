@@ -121,7 +121,8 @@ impl SyncHost for SimHost {
     }
 
     async fn store_control(&self, _: &NodeName, control: KeyControl) -> Result<(), Refusal> {
-        let (bundle, now) = (Host::bundle(self), Host::now(self));
+        let bundle = Host::bundle(self);
+        let now = Host::now(self);
         let batch = match control {
             KeyControl::Freeze(message) => {
                 let verified = bundle.roster().verify_with_history(|past_roster| Freeze::verify(&message, past_roster));

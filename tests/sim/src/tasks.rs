@@ -117,7 +117,8 @@ impl Cluster {
 
     /// Polls all tasks until each has ended or waits.
     pub(crate) fn run_tasks(&mut self) {
-        let (shared, world) = (self.shared.clone(), self.world.clone());
+        let shared = self.shared.clone();
+        let world = self.world.clone();
         shared.0.replace(Some(std::mem::replace(self, Self::without_nodes(world.clone(), 0))));
         loop {
             shared.with(|cluster| cluster.progress = false);

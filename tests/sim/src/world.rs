@@ -175,7 +175,8 @@ impl World {
     fn with_next_bundle(&self, mut files: BTreeMap<String, Vec<u8>>, engine: EcdsaEngine) -> Self {
         let bundle = load_bundle(&mut files, self.bundle.version() + 1, engine);
         let joined = bundle.roster().nodes.iter().map(|node| &node.name).filter(|name| !self.names.contains(name));
-        let (names, (client, desk)) = (self.names.iter().chain(joined).cloned().collect(), client_keys());
+        let names = self.names.iter().chain(joined).cloned().collect();
+        let (client, desk) = client_keys();
         Self { bundle, earlier: self.bundles().cloned().collect(), files, names, client, desk, ..*self }
     }
 
@@ -212,7 +213,8 @@ impl World {
 
     /// A request for new shares.
     pub(crate) fn new_shares(&self, id: u8, key: &KeyName, params: &ShareChangeParams) -> Envelope {
-        let (action, kind) = (params.change.action(), ContentKind::ShareOrder);
+        let action = params.change.action();
+        let kind = ContentKind::ShareOrder;
         self.sign_intent(&Intent { action, kind, content: params.to_bytes(), ..base_intent(id, key.as_str()) })
     }
 
@@ -254,7 +256,8 @@ impl World {
                 path: DerivationPath::new(vec![child]).expect("a short path"),
                 merkle_root: (child == 1).then_some(Digest([id; 32])),
             };
-            let (kind, content) = (ContentKind::RawDigests, RawDigest::encode_list(&[0, 1, 2].map(raw)));
+            let kind = ContentKind::RawDigests;
+            let content = RawDigest::encode_list(&[0, 1, 2].map(raw));
             return self.sign_intent(&Intent { kind, content, purpose: Purpose::Raw, ..base_intent(id, NOTES) });
         }
         let steps = if id.is_multiple_of(2) { Vec::new() } else { vec![0, id.into()] };

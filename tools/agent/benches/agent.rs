@@ -95,7 +95,8 @@ impl Connection {
             .header("idempotency-key", idempotency_key);
         self.0.ready().await.unwrap();
         let response = self.0.send_request(request.body(body.to_string().into()).unwrap()).await.unwrap();
-        let (status, body) = (response.status(), response.collect().await.unwrap().to_bytes());
+        let status = response.status();
+        let body = response.collect().await.unwrap().to_bytes();
         assert!(status == 200, "{body:?}");
     }
 }

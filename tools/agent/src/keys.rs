@@ -74,7 +74,8 @@ impl Agent {
         let endpoints = self.client.endpoints().map(|endpoint| endpoint.trim_end_matches('/'));
         let nodes: BTreeMap<_, _> = endpoints.zip((0..).map_while(|index| self.client.pinned(index))).collect();
         let mut calls: FuturesUnordered<_> = nodes.values().map(|node| node.key_details(name)).collect();
-        let (mut reports, mut errors) = (Vec::new(), Vec::new());
+        let mut reports = Vec::new();
+        let mut errors = Vec::new();
         while let Some(outcome) = calls.next().await {
             match outcome {
                 Ok(report) => {

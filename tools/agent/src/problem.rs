@@ -44,7 +44,8 @@ pub(crate) struct Problem {
 impl Problem {
     pub(crate) fn new(status: StatusCode, reason: &str, detail: impl Into<String>) -> Self {
         let retry_after = (status == StatusCode::SERVICE_UNAVAILABLE).then_some(RETRY_AFTER_SECONDS);
-        let (reason, detail) = (reason.into(), detail.into());
+        let reason = reason.into();
+        let detail = detail.into();
         Self { status, reason, detail, metadata: BTreeMap::new(), request_id: None, retry_after }
     }
 

@@ -64,7 +64,8 @@ impl Router {
                 return refusal;
             }
         };
-        let (path, query) = (head.uri.path().into(), head.uri.query().unwrap_or_default().into());
+        let path = head.uri.path().into();
+        let query = head.uri.query().unwrap_or_default().into();
         let request = Request { method: head.method, path, query, headers: head.headers, body };
         match api {
             Api::Json => Box::pin(api::respond(&self.agent, request)).await,

@@ -64,14 +64,16 @@ struct Listener {
 
 /// Serves until SIGTERM or SIGINT, and then lets the running calls finish.
 pub(crate) async fn run(agent: Arc<Agent>, tls: Option<TlsAcceptor>) -> anyhow::Result<()> {
-    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
     let (stop, stopping) = watch::channel(false);
     let router = Rc::new(Router::new(agent.clone()));
     let listener = |transport| {
         let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         Listener { router: router.clone(), transport, slots, stopping: stopping.clone() }
     };
-    let (mut listeners, mut announcement) = (JoinSet::new(), String::new());
+    let mut listeners = JoinSet::new();
+    let mut announcement = String::new();
     if let Some(address) = agent.config.listen {
         let tcp = TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address}"))?;
         let scheme = if tls.is_some() { "https" } else { "http" };

@@ -48,7 +48,8 @@ pub(crate) fn extend(
     readers: Vec<Reader<'_>>,
     observer: &dyn Observer,
 ) -> Result<Result<Digest, String>, AuditError> {
-    let (header, bytes) = (trusted.header().clone(), trusted.to_bytes());
+    let header = trusted.header().clone();
+    let bytes = trusted.to_bytes();
     let mut first = Stored { digest: trusted.digest(), hash: Digest::of(&bytes) };
     drop(trusted);
     store_envelope(db, first.hash, bytes)?;
@@ -72,7 +73,8 @@ pub(crate) fn extend(
     while let Some(digest) = previous
         && let Some((hash, earlier)) = select.query_row([digest], |row| Ok((row.get(0)?, row.get(1)?))).optional()?
     {
-        (first, previous) = (Stored { digest: Digest(digest), hash: Digest(hash) }, earlier);
+        first = Stored { digest: Digest(digest), hash: Digest(hash) };
+        previous = earlier;
     }
     let mut last = None;
     if saved_first != Some(first.digest.0) {
@@ -149,7 +151,8 @@ fn add_candidate(db: &Database, bytes: Vec<u8>) -> Result<Option<Digest>, AuditE
     }
     let parsed = SignedBundle::from_bytes(&bytes).map(|signed| (signed.digest(), signed.header().clone()));
     let Ok((digest, header)) = parsed else { return Ok(None) };
-    let (previous, version) = (header.previous.map(|digest| digest.0), header.version.to_be_bytes());
+    let previous = header.previous.map(|digest| digest.0);
+    let version = header.version.to_be_bytes();
     db.0.execute(
         "INSERT INTO candidate VALUES (?, ?, ?, ?, ?, 0)",
         params![hash.0, digest.0, previous, version, bytes.len() as i64],

@@ -76,7 +76,8 @@ impl Database {
                  pass a new file to run a full audit"
             )));
         }
-        let (saved, current) = (text("SELECT trusted FROM audit")?, trusted.to_string());
+        let saved = text("SELECT trusted FROM audit")?;
+        let current = trusted.to_string();
         if saved != current {
             return Err(refused(format!(
                 "it was made with {saved:?}, but --bundle is {current:?}; pass the same bundle as before, or a new file"

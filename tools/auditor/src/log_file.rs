@@ -110,7 +110,10 @@ impl LogFile {
 impl Log {
     fn scan(source: LogFile, observer: &dyn Observer) -> Result<Result<Self, BadEntries>, AuditError> {
         let mut reader = Reader::new(&source, 0, source.bytes()?);
-        let (mut tree, mut marks, mut stride, mut reported) = (Frontier::new(), Vec::<Mark>::new(), 1, 0);
+        let mut tree = Frontier::new();
+        let mut marks = Vec::<Mark>::new();
+        let mut stride = 1;
+        let mut reported = 0;
         while reader.remaining() > 0 {
             if marks.len() == MARKS_MAX {
                 stride *= 2;
@@ -249,7 +252,8 @@ mod tests {
     use tally_audit::merkle::{leaf_hash, root};
 
     fn scanned(bytes: &[u8]) -> Result<Log, BadEntries> {
-        let (node, file) = (NodeName::parse("node-1").unwrap(), tempfile::tempfile().unwrap());
+        let node = NodeName::parse("node-1").unwrap();
+        let file = tempfile::tempfile().unwrap();
         file.write_all_at(bytes, 0).unwrap();
         Log::scan(LogFile { node, file, path: PathBuf::new(), checkpoint: String::new() }, &()).unwrap()
     }

@@ -80,7 +80,8 @@ pub(crate) fn feed(
     for mut reader in readers {
         cursors.push(Cursor { time: reader.head()?.map(|head| head.time), reader });
     }
-    let (mut unsaved, mut interval) = (0, SAVE_FIRST_BYTES);
+    let mut unsaved = 0;
+    let mut interval = SAVE_FIRST_BYTES;
     let mut apply = |verifier: &mut Verifier<'_>, batch: PreparedBatch| -> Result<(), AuditError> {
         batch.entries.into_iter().for_each(|(log, entry)| verifier.apply(log, entry));
         unsaved += batch.file_bytes;
@@ -93,7 +94,8 @@ pub(crate) fn feed(
         Ok(())
     };
     let (jobs, queue) = sync_channel::<(Batch, SyncSender<PreparedBatch>)>(PENDING_MAX);
-    let (preparer, queue) = (&*verifier.preparer(), &Mutex::new(queue));
+    let preparer = &*verifier.preparer();
+    let queue = &Mutex::new(queue);
     // The closure owns `jobs`, so the threads end whenever it returns.
     std::thread::scope(move |scope| {
         for _ in 0..crate::thread_count() {

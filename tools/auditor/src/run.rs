@@ -140,7 +140,8 @@ impl<'a> Run<'a> {
     /// Returns the verifier, and readers for the entries that it has not verified.
     fn resume(&self) -> Result<(Verifier<'a>, Vec<Reader<'a>>), AuditError> {
         let verifier = self.verifier()?;
-        let (mut readers, mut verified) = (Vec::new(), 0);
+        let mut readers = Vec::new();
+        let mut verified = 0;
         for (index, log) in self.logs.iter().enumerate() {
             let tree = verifier.frontier(index);
             verified += tree.size();

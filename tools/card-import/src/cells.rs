@@ -56,15 +56,20 @@ pub enum CellKind {
 
 /// Splits a line into raw cells. A separator inside quotes is text.
 pub fn split(line: &str, separator: char) -> Vec<&str> {
-    let (mut cells, mut from, mut is_quoted, mut inside_quotes, mut at_cell_start) =
-        (Vec::new(), 0, false, false, true);
+    let mut cells = Vec::new();
+    let mut from = 0;
+    let mut is_quoted = false;
+    let mut inside_quotes = false;
+    let mut at_cell_start = true;
     for (offset, c) in line.char_indices() {
         match c {
             // A doubled quote closes the quoting and reopens it.
             '"' if is_quoted || at_cell_start => (is_quoted, inside_quotes) = (true, !inside_quotes),
             c if c == separator && !inside_quotes => {
                 cells.push(line.get(from..offset).unwrap_or_default());
-                (from, is_quoted, at_cell_start) = (offset + c.len_utf8(), false, true);
+                from = offset + c.len_utf8();
+                is_quoted = false;
+                at_cell_start = true;
             }
             // A formula may begin with text, as in ="4111…".
             c if c == '=' || is_blank(c) => {}
@@ -238,7 +243,8 @@ fn is_scientific(text: &str) -> bool {
 /// above it.
 pub fn looks_like_pan(cell: &str) -> bool {
     let Some(text) = text(cell) else { return false };
-    let (mut digits, mut others) = (0, 0);
+    let mut digits = 0;
+    let mut others = 0;
     // Ignore undecodable characters, so that a space in a legacy encoding is reported as an encoding error instead of
     // making the line a title.
     for c in text.chars().filter(|c| !is_separator(*c) && *c != char::REPLACEMENT_CHARACTER) {

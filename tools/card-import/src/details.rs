@@ -17,7 +17,8 @@ pub type Text = Result<Option<Zeroizing<String>>, LineError>;
 pub fn read(text: impl Fn(Role) -> Text, number: &PanCell) -> Result<CardDetails, LineError> {
     let [date, month, year, holder, transaction_id] =
         Role::DETAILS.map(|role| text(role).map(|text| text.filter(|text| !text.trim().is_empty())));
-    let (holder, transaction_id) = (holder?, transaction_id?);
+    let holder = holder?;
+    let transaction_id = transaction_id?;
     if [&holder, &transaction_id].into_iter().flatten().any(|text| text.contains(char::REPLACEMENT_CHARACTER)) {
         return Err(LineError::Encoding);
     }
@@ -34,7 +35,8 @@ pub fn read(text: impl Fn(Role) -> Text, number: &PanCell) -> Result<CardDetails
     if let Some(expiry) = expiry {
         details = details.expiry(expiry.ok_or(LineError::Expiry)?);
     }
-    (details.holder, details.transaction_id) = (holder, transaction_id);
+    details.holder = holder;
+    details.transaction_id = transaction_id;
     let (change, _) = details.check().map_err(LineError::Detail)?;
     if let (PanCell::Card(pan), Some(_)) = (number, &details.transaction_id)
         && let Ok(pan) = Pan::parse(pan.expose())

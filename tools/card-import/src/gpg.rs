@@ -90,7 +90,8 @@ impl<R: Read + Send + 'static> Decryption<R> {
     pub fn start(mut gpg: Command, mut message: R) -> Result<Self, UsageError> {
         gpg.args(ARGUMENTS).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = gpg.spawn().map_err(|error| cannot_run_gpg(&error))?;
-        let (stdin, stderr) = (child.stdin.take(), child.stderr.take());
+        let stdin = child.stdin.take();
+        let stderr = child.stderr.take();
         let input = std::thread::spawn(move || {
             io::copy(&mut message, &mut stdin.ok_or(io::ErrorKind::BrokenPipe)?).map(|_| message)
         });

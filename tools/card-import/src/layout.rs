@@ -250,8 +250,9 @@ fn check_roles(options: &ColumnOptions, columns: &[Column]) -> Result<(), UsageE
             _ => "skip one, for example".into(),
         };
         let description = if role == Role::Subject { "a customer ID".into() } else { format!("the {description}") };
-        let (first, second, skip) =
-            (label(name, index), label(other, other_index), option("ignore", other, other_index));
+        let first = label(name, index);
+        let second = label(other, other_index);
+        let skip = option("ignore", other, other_index);
         return Err(UsageError(format!("{first} and {second} are both named as {description}: {select} with {skip}")));
     }
     let [date, month, year, holder, _] = Role::DETAILS.map(|role| with_role(role).next().is_some());

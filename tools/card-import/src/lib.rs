@@ -128,7 +128,8 @@ impl Import {
     }
 
     fn read(&self, file: File) -> anyhow::Result<Surveyed> {
-        let (bytes, source) = (file.metadata()?.len(), Source::new(file)?);
+        let bytes = file.metadata()?.len();
+        let source = Source::new(file)?;
         // A progress line would overwrite gpg's prompt for a passphrase.
         let progress = (!source.is_encrypted()).then(|| Progress::counted("reading", bytes));
         let position = progress.as_ref().map(|(_, position)| position.clone()).unwrap_or_default();

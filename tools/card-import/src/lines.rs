@@ -223,7 +223,9 @@ impl<R: Read> Lines<R> {
 
     fn read_line(&mut self) -> anyhow::Result<Option<Line>> {
         let mut line = Zeroizing::new(Vec::with_capacity(LINE_USUAL_BYTES));
-        let (mut has_content, mut too_long, mut length) = (false, false, 0);
+        let mut has_content = false;
+        let mut too_long = false;
+        let mut length = 0;
         loop {
             if self.text_offset >= self.text.len() && !self.fill()? {
                 return Ok(has_content.then(|| self.line(&line, too_long)));
@@ -238,7 +240,8 @@ impl<R: Read> Lines<R> {
             let chunk = rest.get(..end.unwrap_or(rest.len())).unwrap_or_default();
             length += chunk.len();
             if length > SKIPPED_LINE_MAX_BYTES {
-                let (number, advice) = (self.number + 1, "the file must be CSV or NDJSON, with one card on each line");
+                let number = self.number + 1;
+                let advice = "the file must be CSV or NDJSON, with one card on each line";
                 let message = format!("line {number} is longer than {SKIPPED_LINE_MAX_BYTES} bytes: {advice}");
                 return Err(UsageError(message).into());
             }
@@ -278,7 +281,8 @@ impl<R: Read> Lines<R> {
                 Err(e) => return Err(e.into()),
             }
         }
-        let (new, is_last_block) = (filled_len - self.carry_len, filled_len < BLOCK_BYTES);
+        let new = filled_len - self.carry_len;
+        let is_last_block = filled_len < BLOCK_BYTES;
         let block = self.block.get(..filled_len).unwrap_or_default();
         let (encoding, bom_len) = match self.encoding {
             Some(encoding) => (encoding, 0),

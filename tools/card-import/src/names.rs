@@ -143,7 +143,8 @@ fn is_in(list: &str, word: &str) -> bool {
 
 /// Splits a name into words, including names such as `cvvCode` or `card_pin`.
 fn words(name: &str) -> Vec<String> {
-    let (mut words, mut previous_char) = (vec![String::new()], ' ');
+    let mut words = vec![String::new()];
+    let mut previous_char = ' ';
     for c in name.chars() {
         let starts_word = !c.is_alphanumeric() || (c.is_uppercase() && !previous_char.is_uppercase());
         if starts_word {
@@ -165,7 +166,8 @@ pub fn role(name: &str) -> Role {
         "subject" => return Role::Subject,
         _ => {}
     }
-    let (normalized, words) = (normalized(name), words(name));
+    let normalized = normalized(name);
+    let words = words(name);
     let has = |list: &str| words.iter().any(|word| is_in(list, word));
     let secret = has(SECRET_WORDS)
         || is_in(SECRET_WORDS, &normalized)

@@ -201,7 +201,8 @@ impl RowParser {
                 false => Ok(ParsedLine::Rejected(LineError::Json)),
             };
         };
-        let (mut found, mut unknown): (Vec<(Role, &str, &Value)>, _) = (Vec::new(), Vec::new());
+        let mut found: Vec<(Role, &str, &Value)> = Vec::new();
+        let mut unknown = Vec::new();
         for (name, value) in &members {
             match self.options.role(name, None) {
                 Role::Secret => return Err(columns::sensitive_column_error(name, None)),

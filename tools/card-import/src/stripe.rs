@@ -104,7 +104,9 @@ impl JsonRows {
         self.text.as_mut_slice().zeroize();
         self.text.clear();
         self.text.push(b'{');
-        let (mut depth, mut in_string, mut is_escaped) = (1_usize, false, false);
+        let mut depth = 1_usize;
+        let mut in_string = false;
+        let mut is_escaped = false;
         while depth > 0 {
             let byte = input.next_byte()?.ok_or_else(|| self.invalid("the JSON is invalid or incomplete"))?;
             if self.text.len() == CUSTOMER_MAX_BYTES {

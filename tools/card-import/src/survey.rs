@@ -209,7 +209,8 @@ impl LineStats {
                     LineError::PlaceholderSubject => self.placeholders.add(number),
                     LineError::SubjectTruncated => {
                         self.truncated_subjects.add(number);
-                        (self.long_subjects, self.is_truncation_certain) = (self.long_subjects + 1, true);
+                        self.long_subjects = self.long_subjects + 1;
+                        self.is_truncation_certain = true;
                     }
                     LineError::Truncated => {
                         self.truncated += 1;
@@ -278,8 +279,8 @@ impl LineStats {
             self.first_rejected.splice(0..0, above.into_iter().map(|line| (line, LineError::NoCard.to_string())));
         }
         if let Some(first) = self.first_truncated {
-            let (truncated, intact_count) =
-                (self.truncated + self.maybe_truncated, self.cards - self.invalid_pans - self.maybe_truncated);
+            let truncated = self.truncated + self.maybe_truncated;
+            let intact_count = self.cards - self.invalid_pans - self.maybe_truncated;
             if truncated > intact_count {
                 let more = if truncated == 1 { String::new() } else { format!(" and {} more", truncated - 1) };
                 return Err(UsageError(format!(
@@ -307,8 +308,9 @@ impl LineStats {
 /// # Errors
 /// [`UsageError`] if the file must not be imported, with the reason and the remedy.
 pub fn survey(source: impl io::Read, options: &ColumnOptions) -> anyhow::Result<Survey> {
-    let (mut lines, mut scanner, mut stats) =
-        (Records::new(source)?, HeaderScanner::new(options), LineStats::default());
+    let mut lines = Records::new(source)?;
+    let mut scanner = HeaderScanner::new(options);
+    let mut stats = LineStats::default();
     let mut separator_found_late = false;
     let mut parser = RowParser { options: options.clone(), layout: None, first_json_line: None, has_truncation: false };
     while let Some(Line { number, text }) = lines.next(parser.layout.as_ref())? {
@@ -328,7 +330,8 @@ pub fn survey(source: impl io::Read, options: &ColumnOptions) -> anyhow::Result<
     }
     let stats = stats.validate(&parser)?;
     parser.has_truncation = stats.first_truncated.is_some();
-    let (encoding, lines_read) = (lines.encoding(), lines.count());
+    let encoding = lines.encoding();
+    let lines_read = lines.count();
     Ok(Survey {
         parser,
         is_stripe_json: lines.is_stripe_json(),

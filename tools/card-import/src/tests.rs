@@ -22,7 +22,9 @@ type RejectedLine = (u64, String);
 /// Returns the sent and rejected lines of a file, or the reason why the whole file is refused.
 fn read_as(file: &[u8], options: &ColumnOptions) -> Result<(Vec<SentRow>, Vec<RejectedLine>), String> {
     let survey = survey(file, options).map_err(|error| error.to_string())?;
-    let (mut lines, mut cards, mut rejected) = (Records::new(file).unwrap(), Vec::new(), Vec::new());
+    let mut lines = Records::new(file).unwrap();
+    let mut cards = Vec::new();
+    let mut rejected = Vec::new();
     while let Some(Line { number, text }) = lines.next(survey.parser.layout.as_ref()).unwrap() {
         match survey.parser.line(number, text.as_ref().map(|text| text.as_str())).unwrap() {
             ParsedLine::Empty | ParsedLine::Skipped => {}

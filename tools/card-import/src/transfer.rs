@@ -59,11 +59,14 @@ pub async fn stream_file(
     (out, rejects): (&mut File, &mut File),
     counts: &mut Counts,
 ) -> anyhow::Result<()> {
-    let (mut lines, parser, mut ended) = (Records::new(source)?, &survey.parser, false);
+    let mut lines = Records::new(source)?;
+    let parser = &survey.parser;
+    let mut ended = false;
     let mut in_flight: VecDeque<PendingMessage> = VecDeque::new();
     while !ended || !in_flight.is_empty() {
         if !ended && in_flight.len() < IN_FLIGHT_MAX {
-            let (mut message, mut rows) = (PendingMessage::default(), Vec::with_capacity(MESSAGE_ROWS_MAX));
+            let mut message = PendingMessage::default();
+            let mut rows = Vec::with_capacity(MESSAGE_ROWS_MAX);
             while rows.len() < MESSAGE_ROWS_MAX {
                 let Some(Line { number, text }) = lines.next(parser.layout.as_ref())? else {
                     ended = true;

@@ -43,7 +43,8 @@ impl LogLimits {
     /// Lowers the limit that `query` may have exceeded. Returns false if a smaller query cannot help.
     fn lower(&self, query: &Query, failure: &Failure) -> bool {
         let message = failure.message.to_ascii_lowercase();
-        let (blocks, alternatives) = (query.blocks(), query.alternatives());
+        let blocks = query.blocks();
+        let alternatives = query.alternatives();
         let blames_list = blocks == 1 || message.contains("address") || message.contains("topics");
         match failure.kind {
             Kind::TooLarge if blames_list && alternatives > 1 => self.alternatives.refused(alternatives, None),
@@ -112,7 +113,8 @@ fn fetch<T: DeserializeOwned>(
     query: &mut Query,
     attempts: &Attempts<'_>,
 ) -> Result<Vec<T>, Failure> {
-    let (get_head, get_logs) = (("eth_blockNumber", json!([])), (GET_LOGS, query.params()));
+    let get_head = ("eth_blockNumber", json!([]));
+    let get_logs = (GET_LOGS, query.params());
     if query.skips_head {
         return endpoint.exchange_one(&get_logs, attempts);
     }
@@ -154,7 +156,8 @@ fn recognise_disabled_method(failure: Failure) -> Failure {
 /// The size of a range such as `[0x10, 0x1f]`, which Infura and Alchemy suggest in their errors.
 fn suggested_blocks(message: &str) -> Option<usize> {
     let (first, last) = message.rsplit_once("[0x")?.1.split_once(']')?.0.split_once(',')?;
-    let (first, last) = (u64::from_digits(first)?, u64::from_digits(last.trim().strip_prefix("0x")?)?);
+    let first = u64::from_digits(first)?;
+    let last = u64::from_digits(last.trim().strip_prefix("0x")?)?;
     usize::try_from(last.checked_sub(first)?).ok()?.checked_add(1)
 }
 

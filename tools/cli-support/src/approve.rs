@@ -183,7 +183,9 @@ async fn submit(client: &Client, envelope: &Envelope) -> Vec<NodeResponse> {
 
 /// Fails unless at least one node has accepted the decision.
 fn summarize(responses: Vec<NodeResponse>) -> anyhow::Result<Submission> {
-    let (mut latest_status, mut accepted_by, mut failures) = (None, Vec::new(), Vec::new());
+    let mut latest_status = None;
+    let mut accepted_by = Vec::new();
+    let mut failures = Vec::new();
     for (endpoint, response) in responses {
         match response {
             Ok(pending) => {

@@ -82,7 +82,8 @@ impl Authority {
 
     /// Loads a CA that [`Authority::create`] has made.
     pub fn open(dir: &Path) -> anyhow::Result<Self> {
-        let (ca_cert, key) = (pem::CertChain::read(&dir.join(CERT))?.first_details, pem::read_key(&dir.join(KEY))?);
+        let ca_cert = pem::CertChain::read(&dir.join(CERT))?.first_details;
+        let key = pem::read_key(&dir.join(KEY))?;
         if ca_cert.spki_sha256 != pem::spki_sha256(&key) {
             return Err(UsageError(format!("{KEY} and {CERT} in {} do not match", dir.display())).into());
         }

@@ -55,14 +55,17 @@ impl Folder {
         files.insert(name.clone(), bytes.clone());
         let run = Run::load(&files).context("nothing was written")?;
         disk::create(&self.dir.join(name), bytes, Mode::Public)?;
-        (self.files, self.run) = (files, run);
+        self.files = files;
+        self.run = run;
         Ok(())
     }
 }
 
 fn read_files(dir: &Path) -> anyhow::Result<(Files, Vec<String>)> {
     let unreadable = |error| UsageError(format!("cannot read the folder {}: {error}", dir.display()));
-    let (mut files, mut ignored, mut total_bytes) = (Files::new(), Vec::new(), 0);
+    let mut files = Files::new();
+    let mut ignored = Vec::new();
+    let mut total_bytes = 0;
     for (count, entry) in std::fs::read_dir(dir).map_err(unreadable)?.enumerate() {
         ensure!(count < FILES_MAX, "{} has more than {FILES_MAX} files", dir.display());
         let entry = entry.map_err(unreadable)?;

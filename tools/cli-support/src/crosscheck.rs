@@ -92,9 +92,11 @@ pub fn all_signatures(signed: &Signed) -> Vec<ProducedSignature<'_>> {
 /// Verifies a Bitcoin, Solana or Tron response. Reassembling the content shows that each signature covers one part of
 /// it, and was made with that part's key.
 fn verify_assembled(kind: WalletFormat, intent: &Intent, signed: &Signed) -> anyhow::Result<Verification> {
-    let (all_signatures, mut sender) = (all_signatures(signed), None);
+    let all_signatures = all_signatures(signed);
+    let mut sender = None;
     for entry in &all_signatures {
-        let (key, digest) = (entry.chain_public_key(), entry.signed_bytes.first_chunk().copied().map(Digest));
+        let key = entry.chain_public_key();
+        let digest = entry.signed_bytes.first_chunk().copied().map(Digest);
         match (kind.spec().family, digest) {
             (ChainFamily::Bitcoin, Some(digest)) if key.len() == SECP256K1_KEY_BYTES => {
                 let signature = secp256k1::ecdsa::Signature::from_compact(entry.signature)?;
@@ -176,7 +178,8 @@ fn is_for_evm(kind: PayloadKind) -> bool {
 
 /// Verifies a signature made by an HSM key.
 fn verify_hsm_signature(key: &ExactPublicKey, to_sign: &ToSign, entry: &ListedSignature) -> anyhow::Result<()> {
-    let (scheme, key) = (key.scheme(), key.key());
+    let scheme = key.scheme();
+    let key = key.key();
     ensure!(entry.public_key == key.to_spki(), "the node's answer names two different HSM keys");
     if let Some(compressed) = key.secp256k1_compressed() {
         return verify_ecdsa(&compressed, to_sign, entry);
@@ -247,7 +250,8 @@ fn check_transaction(content: &[u8], signed: &Signed) -> anyhow::Result<()> {
 /// Combines the public shares of parties 1 and 2 of a key with threshold 2, using libsecp256k1. By Lagrange
 /// interpolation, the key is 2 P1 - P2.
 pub fn combine_public_shares(first: &[u8], second: &[u8]) -> anyhow::Result<Vec<u8>> {
-    let (first, second) = (secp256k1::PublicKey::from_slice(first)?, secp256k1::PublicKey::from_slice(second)?);
+    let first = secp256k1::PublicKey::from_slice(first)?;
+    let second = secp256k1::PublicKey::from_slice(second)?;
     Ok(secp256k1::PublicKey::combine_keys(&[&first, &first, &second.negate(secp256k1::SECP256K1)])?
         .serialize()
         .to_vec())

@@ -71,7 +71,9 @@ fn check_size(bytes: Vec<u8>, name: &str, max_bytes: u64) -> anyhow::Result<Vec<
 
 /// Returns the length of the JSON object at the start of `text`, or `None` if it is not closed.
 pub fn object_length(text: &str) -> Option<usize> {
-    let (mut depth, mut in_string, mut escaped) = (0_usize, false, false);
+    let mut depth = 0_usize;
+    let mut in_string = false;
+    let mut escaped = false;
     for (at, byte) in text.bytes().enumerate() {
         match byte {
             _ if escaped => escaped = false,

@@ -82,7 +82,8 @@ pub fn read(path: &Path) -> Result<SigningKey, UsageError> {
 
 /// Generates a key and writes it to a new file.
 pub fn create(path: &Path, scheme: Scheme) -> anyhow::Result<SigningKey> {
-    let (mut secret, mut digits) = (Zeroizing::new([0; 32]), Zeroizing::new([0; 64]));
+    let mut secret = Zeroizing::new([0; 32]);
+    let mut digits = Zeroizing::new([0; 64]);
     getrandom::fill(secret.as_mut_slice()).context("cannot get random bytes from the operating system")?;
     hex::encode_to_slice(secret.as_slice(), digits.as_mut_slice())?;
     let kind = match scheme {

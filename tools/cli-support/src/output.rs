@@ -78,7 +78,8 @@ impl CommandOutput {
     /// Adds the result of a later part of the same command: its text, and its JSON as the member `name`.
     #[must_use]
     pub fn with_part(self, name: &str, part: Self) -> Self {
-        let (text, json) = (format!("{}\n{}", self.text, part.text), merge(self.json, json!({ name: part.json })));
+        let text = format!("{}\n{}", self.text, part.text);
+        let json = merge(self.json, json!({ name: part.json }));
         Self {
             text,
             json,
@@ -376,13 +377,15 @@ pub struct Progress {
 impl Progress {
     /// Shows `label` and the elapsed seconds, out of the total `total` if known.
     pub fn start(label: &str, total: Option<Duration>) -> Self {
-        let (label, start_time) = (label.to_owned(), Instant::now());
+        let label = label.to_owned();
+        let start_time = Instant::now();
         Self::ticking(move || progress_line(&label, start_time.elapsed(), total))
     }
 
     /// Shows `label` and how much of `total` is done; the worker advances the counter.
     pub fn counted(label: &str, total: u64) -> (Self, Arc<AtomicU64>) {
-        let (label, done) = (label.to_owned(), Arc::new(AtomicU64::new(0)));
+        let label = label.to_owned();
+        let done = Arc::new(AtomicU64::new(0));
         let counter = Arc::clone(&done);
         let line = move || {
             let fraction = done.load(Ordering::Relaxed) as f64 / total.max(1) as f64;

@@ -66,7 +66,8 @@ pub fn create_key(path: &Path) -> anyhow::Result<KeyPair> {
 
 /// Reads a key in PKCS#8, SEC1 or PKCS#1.
 pub fn read_key(path: &Path) -> anyhow::Result<KeyPair> {
-    let (bytes, path_text) = (Zeroizing::new(input::file(path, INPUT_MAX_BYTES)?), path.display());
+    let bytes = Zeroizing::new(input::file(path, INPUT_MAX_BYTES)?);
+    let path_text = path.display();
     let key = PrivateKeyDer::from_pem_slice(&bytes).ok().and_then(|der| KeyPair::try_from(&*Zeroizing::new(der)).ok());
     let key = key
         .ok_or_else(|| UsageError(format!("{path_text} does not contain an unencrypted private key in PEM format")))?;
@@ -113,7 +114,8 @@ impl CertDetails {
     /// Parses a certificate without verifying it.
     pub fn parse(der: &[u8]) -> Option<Self> {
         let (_, cert) = X509Certificate::from_der(der).ok()?;
-        let (mut uris, mut hosts) = (Vec::new(), Vec::new());
+        let mut uris = Vec::new();
+        let mut hosts = Vec::new();
         for name in cert.subject_alternative_name().ok()?.iter().flat_map(|names| &names.value.general_names) {
             match *name {
                 GeneralName::URI(uri) => uris.push(uri.to_owned()),
@@ -168,7 +170,8 @@ impl CsrKey {
 
     fn parse(der: &[u8]) -> Result<Self, &'static str> {
         let (_, request) = X509CertificationRequest::from_der(der).map_err(|_| "is not a valid certificate request")?;
-        let (info, signature) = (&request.certification_request_info, &request.signature_value.data);
+        let info = &request.certification_request_info;
+        let signature = &request.signature_value.data;
         let key = &info.subject_pki.subject_public_key.data;
         let mut kinds = ALGORITHMS.iter().map(|algorithm_id| Self { key: key.to_vec(), algorithm_id });
         let found = kinds.find(|found| found.subject_public_key_info() == info.subject_pki.raw);
@@ -200,7 +203,8 @@ mod tests {
         for algorithm_id in &ALGORITHMS[..3] {
             let key = KeyPair::generate_for(algorithm_id).unwrap();
             let params = rcgen::CertificateParams::new(["::1".into(), "10.0.0.1".into(), "a.example".into()]).unwrap();
-            let (request, cert) = (params.serialize_request(&key).unwrap(), params.self_signed(&key).unwrap());
+            let request = params.serialize_request(&key).unwrap();
+            let cert = params.self_signed(&key).unwrap();
             assert_eq!(spki_sha256(&CsrKey::parse(request.der()).unwrap()), spki_sha256(&key));
             assert_eq!(CertDetails::parse(cert.der()).unwrap().hosts, ["::1", "10.0.0.1", "a.example"]);
             for der in [request.der().as_ref(), cert.der().as_ref()] {

@@ -100,8 +100,8 @@ impl Rehearse {
         out.print_line(&field("script", script.digest));
         let dir = shell_quote(&self.dir);
         if self.manual {
-            let (next, down) =
-                (format!("tally ceremony next {}", shell_quote(&run)), format!("tally dev down --dir {dir}"));
+            let next = format!("tally ceremony next {}", shell_quote(&run));
+            let down = format!("tally dev down --dir {dir}");
             let text = format!(
                 "The run is open. To see each next command:\n    {next}\nAfterwards, stop the nodes:\n    {down}"
             );
@@ -116,7 +116,8 @@ impl Rehearse {
                 out.print_line(&stage.perform(cue).await?);
             }
         }
-        let (report, record) = (stage.verify(&run).await?, with_suffix(&run, ".html"));
+        let report = stage.verify(&run).await?;
+        let record = with_suffix(&run, ".html");
         let text =
             format!("\n{report}\nThe printed record is {}. Delete {dir} when you have read it.", record.display());
         Ok(CommandOutput::success(text, json!({ "dir": self.dir, "run": run, "record": record, "verified": true })))

@@ -108,7 +108,8 @@ impl Courier {
                 self.error = Some(format!("on_alert: {}; the alerts are kept, and sent later", error_chain(&error)));
             } else {
                 db.execute("DELETE FROM alerts WHERE row = ?", [row])?;
-                (self.retry, self.error) = (Retry::default(), None);
+                self.retry = Retry::default();
+                self.error = None;
             }
         }
         Ok(false)

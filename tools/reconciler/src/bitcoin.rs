@@ -125,7 +125,8 @@ impl Chain for BitcoinChain {
     }
 
     fn read_heads(&mut self) -> anyhow::Result<()> {
-        let (network, max_age) = (self.network, self.max_head_age);
+        let network = self.network;
+        let max_age = self.max_head_age;
         std::thread::scope(|scope| {
             for node in &mut self.nodes {
                 scope.spawn(move || node.read_head(network, max_age));
@@ -161,12 +162,14 @@ impl Chain for BitcoinChain {
     }
 
     fn coverage(&self, pass: &Pass<'_>) -> anyhow::Result<Coverage> {
-        let (db, agreed) = (pass.db, self.agreed(pass.db)?);
+        let db = pass.db;
+        let agreed = self.agreed(pass.db)?;
         // A key that is not set up yet has had no block scanned.
         let mut keys = Vec::new();
         for key in &self.keys {
             if let Some((configured_addresses, logged_addresses)) = self.address_counts(db, key)? {
-                let (starting_block, start_time) = (key.starting_block, self.start_time(db, &key.name)?);
+                let starting_block = key.starting_block;
+                let start_time = self.start_time(db, &key.name)?;
                 let key = key.name.clone();
                 keys.push(KeyCoverage { key, starting_block, start_time, configured_addresses, logged_addresses });
             }
@@ -175,7 +178,8 @@ impl Chain for BitcoinChain {
         let last_block = self.agreed_block(db, last)?.map(|block| (last.cast_unsigned(), block.hash));
         let last_final = Some(self.last_final(agreed).min(last)).filter(|height| *height >= self.first_block());
         let endpoints = self.nodes.iter().filter(|node| node.head.is_some()).map(|node| node.name().into()).collect();
-        let (final_block, doubts) = (last_final.map(i64::cast_unsigned), self.doubts(pass)?);
+        let final_block = last_final.map(i64::cast_unsigned);
+        let doubts = self.doubts(pass)?;
         Ok(Coverage { keys, last_block, final_block, endpoints, doubts, ..Coverage::default() })
     }
 }

@@ -80,10 +80,15 @@ impl Reconcile {
             return accept.run();
         }
         let config = self.config.context("give --config FILE")?;
-        let (follows, is_dry_run, statements, report) = (self.follow, self.dry_run, self.statement, self.report);
+        let follows = self.follow;
+        let is_dry_run = self.dry_run;
+        let statements = self.statement;
+        let report = self.report;
         let options = Options { config, follows, is_dry_run, statements, report, out };
-        let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
-        let ((wake, woken), is_stopping) = (std::sync::mpsc::sync_channel(1), Arc::new(AtomicBool::new(false)));
+        let mut terminate = signal(SignalKind::terminate())?;
+        let mut interrupt = signal(SignalKind::interrupt())?;
+        let (wake, woken) = std::sync::mpsc::sync_channel(1);
+        let is_stopping = Arc::new(AtomicBool::new(false));
         let signals = Signals { is_stopping: is_stopping.clone(), wake: wake.clone(), woken };
         let runtime = tokio::runtime::Handle::current();
         let mut running = tokio::task::spawn_blocking(move || run(options, &signals, &runtime));
@@ -100,7 +105,8 @@ impl Reconcile {
 
 impl Accept {
     fn run(self) -> anyhow::Result<CommandOutput> {
-        let (path, note) = (Config::load(&self.config)?.state, self.note.trim());
+        let path = Config::load(&self.config)?.state;
+        let note = self.note.trim();
         ensure!(
             (1..=NOTE_MAX_BYTES).contains(&note.len()),
             UsageError(format!("--note must explain the finding, in at most {NOTE_MAX_BYTES} bytes"))

@@ -138,7 +138,8 @@ impl Chain for EvmChain {
         let mut doubts = self.doubts.list();
         let mut keys = watch::coverage(store)?;
         if let Some(past) = store.lane(Lane::Past)? {
-            let (first, last) = (past.agreed + 1, past.last);
+            let first = past.agreed + 1;
+            let last = past.last;
             let detail = format!("blocks {first} to {last} are being scanned again, for new addresses or tokens");
             doubts.push(Doubt { subject: format!("{} earlier blocks", self.config.id), detail });
             keys.iter_mut().for_each(|key| key.starting_block = key.starting_block.max(last));

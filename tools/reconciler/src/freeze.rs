@@ -251,7 +251,8 @@ pub(crate) fn check_permissions(tenants: &Tenants, keys: &[WatchedKey]) -> Resul
         let intent = client.sign_intent(RequestParams::freeze(&Scope::Key(name.clone()))?)?;
         let evaluation = tenants.runtime.block_on(client.simulate(&intent, None))?;
         if evaluation.verdict != "permit" {
-            let (id, reason) = (&client.profile().client, evaluation.reason.unwrap_or(evaluation.verdict));
+            let id = &client.profile().client;
+            let reason = evaluation.reason.unwrap_or(evaluation.verdict);
             warnings.push(format!("client {id} may not freeze key {name} ({reason}); permit that in the policy"));
         }
     }

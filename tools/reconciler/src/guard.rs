@@ -139,7 +139,8 @@ impl Guard {
 
     fn read(&mut self) -> anyhow::Result<()> {
         self.last_read = None;
-        let (began, horizon) = (Instant::now(), Horizon::now(&self.db)?);
+        let began = Instant::now();
+        let horizon = Horizon::now(&self.db)?;
         let error = self.logs.read(&self.db).err().map(|error| error_chain(&error));
         let doubts = judge::judge(&self.db, horizon, &self.logs.keys(), |sighting| match &error {
             Some(reason) => Completeness::Incomplete { reason: reason.clone() },
@@ -200,7 +201,8 @@ mod tests {
 
     #[test]
     fn wait_for_other_keys_begins_with_the_first_complete_one_and_is_never_renewed() {
-        let (mut first, after_long_read) = (FirstComplete::default(), Instant::now() + 100 * OTHER_KEYS_WAIT);
+        let mut first = FirstComplete::default();
+        let after_long_read = Instant::now() + 100 * OTHER_KEYS_WAIT;
         assert!(!first.has_waited(after_long_read));
         first.note(after_long_read);
         assert!(!first.has_waited(after_long_read));

@@ -31,7 +31,8 @@ pub(crate) fn judge(
         return Ok(Vec::new());
     }
     let transaction = db.unchecked_transaction()?;
-    let (mut found, mut doubts) = (BTreeSet::new(), BTreeMap::new());
+    let mut found = BTreeSet::new();
+    let mut doubts = BTreeMap::new();
     let has_whole_history = |sighting: &Sighting| {
         let since_ever = Sighting { start_time: UnixMillis(0), ..sighting.clone() };
         keys.iter().any(|key| key.name == sighting.key && !key.is_from_outside)

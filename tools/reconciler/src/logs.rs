@@ -80,7 +80,8 @@ impl Logs {
     ) -> anyhow::Result<Self> {
         create_tables(db)?;
         let follower = Follower::open(db, trusted_bundle, keys)?;
-        let (endpoints, downloads) = (Endpoints::new(&auditor), Downloads::default());
+        let endpoints = Endpoints::new(&auditor);
+        let downloads = Downloads::default();
         Ok(Self { follower, endpoints, downloads, handle, failures: BTreeMap::new() })
     }
 
@@ -98,7 +99,8 @@ impl Logs {
         self.follower.begin_read(db)?;
         let mut unknown: Vec<Answer>;
         (unknown, self.failures) = self.handle.block_on(self.endpoints.checkpoints());
-        let (started, mut clients) = (Instant::now(), BTreeMap::<Machine, Client>::new());
+        let started = Instant::now();
+        let mut clients = BTreeMap::<Machine, Client>::new();
         loop {
             // A new machine's identity key is known only once another log has shown the bundle that admits it.
             unknown.retain(|answer| {

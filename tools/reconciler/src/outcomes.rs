@@ -77,14 +77,16 @@ impl Outcomes {
 
 impl Destination {
     async fn send(&mut self, db: &Connection) -> anyhow::Result<bool> {
-        let (client, tenant) = (&self.client, self.client.profile().tenant.as_str());
+        let client = &self.client;
+        let tenant = self.client.profile().tenant.as_str();
         let mark = format!("outcomes of {tenant} at {}", self.endpoint);
         let changes = changes_after(db, tenant, state::mark(db, &mark)?.unwrap_or(0))?;
         let calls = changes.iter().map(async |change| match &change.report {
             Some(report) => deliver(client, report).await.map(|()| change.number),
             None => Ok(change.number),
         });
-        let (mut results, mut position) = (futures_util::stream::iter(calls).buffered(IN_FLIGHT_MAX), None);
+        let mut results = futures_util::stream::iter(calls).buffered(IN_FLIGHT_MAX);
+        let mut position = None;
         self.error = loop {
             match results.next().await {
                 Some(Ok(number)) => position = Some(number),

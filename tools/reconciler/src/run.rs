@@ -81,7 +81,8 @@ pub(crate) fn run(options: Options, signals: &Signals, runtime: &Handle) -> anyh
     let scratch = options.is_dry_run.then(tempfile::tempdir).transpose()?;
     let state =
         StateFile::open(&scratch.as_ref().map_or(config.state.clone(), |dir| dir.path().join("state")), &cluster)?;
-    let (db, guard_db) = (state::connect(&state.path)?, state::connect(&state.path)?);
+    let db = state::connect(&state.path)?;
+    let guard_db = state::connect(&state.path)?;
     let watched: Vec<_> = config.keys.iter().cloned().collect();
     let logs = Logs::open(&guard_db, auditor, runtime.clone(), &config.bundle, &watched)?;
     options.statements.iter().try_for_each(|path| bank::import(&db, path))?;
@@ -130,9 +131,11 @@ pub(crate) fn run(options: Options, signals: &Signals, runtime: &Handle) -> anyh
 
 impl Run {
     fn repeat(&mut self, signals: &Signals) -> anyhow::Result<CommandOutput> {
-        let (out, follows) = (self.options.out, self.options.follows);
+        let out = self.options.out;
+        let follows = self.options.follows;
         let mut file = self.options.report.clone().map(ReportFile::new);
-        let (mut printed_warnings, mut printed_progress) = (Vec::new(), Instant::now());
+        let mut printed_warnings = Vec::new();
+        let mut printed_progress = Instant::now();
         while !signals.is_stopping.load(Ordering::Relaxed) {
             let (mut report, has_more) = self.round()?;
             if follows {

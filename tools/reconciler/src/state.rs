@@ -104,7 +104,8 @@ pub(crate) fn read_settlement(row: &Row<'_>) -> anyhow::Result<Option<Settlement
 pub(crate) fn record_sighting(db: &Connection, sighting: &Sighting) -> anyhow::Result<()> {
     let Sighting { key, path, chain, digest, address, transaction, block, start_time, is_permit, detail } = sighting;
     if logs::signed(db, key, path, digest)?.is_empty() {
-        let (block, start_ms) = (i64::try_from(*block)?, i64::try_from(start_time.0)?);
+        let block = i64::try_from(*block)?;
+        let start_ms = i64::try_from(start_time.0)?;
         db.prepare_cached("INSERT OR IGNORE INTO sightings VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, 0, ?)")?.execute(
             params![
                 key.as_str(),
@@ -142,7 +143,8 @@ pub(crate) fn read_sighting(row: &Row<'_>) -> anyhow::Result<Sighting> {
 /// Records a finding, unless one with its kind and subject exists.
 pub(crate) fn record_finding(db: &Connection, finding: &Finding) -> anyhow::Result<()> {
     let Finding { kind, subject, keys, chain, transaction, detail } = finding;
-    let (keys, found_ms) = (serde_json::to_string(keys)?, now().0.cast_signed());
+    let keys = serde_json::to_string(keys)?;
+    let found_ms = now().0.cast_signed();
     db.prepare_cached("INSERT OR IGNORE INTO findings VALUES (?, ?, ?, ?, ?, ?, ?, ?, NULL, NULL, NULL)")?
         .execute(params![finding.id(), kind.as_str(), subject, keys, chain, transaction, detail, found_ms])?;
     Ok(())

@@ -23,7 +23,9 @@ impl Tenants {
         let mut clients = BTreeMap::new();
         for path in profiles {
             let client = profile::client(path)?;
-            let (name, other, tenant) = (path.display(), &client.profile().cluster, client.profile().tenant.clone());
+            let name = path.display();
+            let other = &client.profile().cluster;
+            let tenant = client.profile().tenant.clone();
             ensure!(
                 other == cluster,
                 UsageError(format!(

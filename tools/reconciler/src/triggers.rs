@@ -64,7 +64,8 @@ pub(crate) fn find_bursts(
         // The time of the last denial that belongs to a burst.
         let mark = format!("denials of {client}");
         let stored = state::mark(db, &mark)?.map(|ms| UnixMillis(ms.cast_unsigned()));
-        let (mut burst_end, mut findings) = (stored, Vec::new());
+        let mut burst_end = stored;
+        let mut findings = Vec::new();
         for (index, denial) in of_client.iter().enumerate() {
             if let Some(end) = burst_end.filter(|end| denial.at <= end.plus(window)) {
                 burst_end = Some(end.max(denial.at));
@@ -73,7 +74,9 @@ pub(crate) fn find_bursts(
             {
                 let keys: BTreeSet<_> = burst.iter().map(|denial| denial.key.clone()).collect();
                 let names = keys.iter().map(KeyName::as_str).collect::<Vec<_>>().join(", ");
-                let (count, span, at) = (trigger.count, format_duration(window), first.at);
+                let count = trigger.count;
+                let span = format_duration(window);
+                let at = first.at;
                 findings.push(Finding {
                     kind: FindingKind::Denials,
                     subject: format!("{client} {}", first.request),

@@ -245,7 +245,8 @@ impl Watcher {
     fn watch_balances(&self, config: ChainConfig, mut view: Option<View>, results: &SyncSender<Holdings>) {
         let mut instance = without_panic(|| Instance::open(&self.shared, config));
         loop {
-            let (began, status) = (Instant::now(), self.status.lock().clone());
+            let began = Instant::now();
+            let status = self.status.lock().clone();
             let read = without_panic(|| {
                 let instance = instance.as_mut().map_err(|error| anyhow!(error_chain(error)))?;
                 let view = view.as_ref().context("the logs could not be read")?;

@@ -73,7 +73,8 @@ impl Chain {
     }
 
     pub(crate) fn view(&self) -> anyhow::Result<View<'_>> {
-        let (mut heads, mut failure) = (Vec::new(), anyhow!("`rpc` lists no endpoint"));
+        let mut heads = Vec::new();
+        let mut failure = anyhow!("`rpc` lists no endpoint");
         for (endpoint, is_checked) in &self.endpoints {
             match self.head(endpoint, is_checked) {
                 Ok(head) => heads.push((endpoint, head)),
@@ -98,7 +99,8 @@ impl Chain {
         if !is_checked.load(Ordering::Relaxed) {
             let Quantity(served) = endpoint.call("eth_chainId", json!([]))?;
             if served != self.id {
-                let (name, id) = (endpoint.name(), self.id);
+                let name = endpoint.name();
+                let id = self.id;
                 let cause = format!("endpoint {name} serves eip155:{served}, and not eip155:{id}");
                 return Err(UsageError(format!("{cause}; correct `rpc` or `chain` in the configuration")).into());
             }

@@ -77,7 +77,8 @@ pub(crate) async fn agreed<T: PartialEq>(
     let endpoints = client.endpoints().map(|endpoint| endpoint.trim_end_matches('/'));
     let nodes: BTreeMap<_, _> = endpoints.zip((0..).map_while(|index| client.pinned(index))).collect();
     let mut calls: FuturesUnordered<_> = nodes.values().map(|node| ask(node.clone())).collect();
-    let (mut answers, mut errors) = (Vec::new(), Vec::new());
+    let mut answers = Vec::new();
+    let mut errors = Vec::new();
     while let Some(answer) = calls.next().await {
         match answer {
             Ok(answer) if nodes.len() == 1 || answers.contains(&answer) => return Ok(answer),
@@ -94,7 +95,8 @@ pub(crate) async fn agreed<T: PartialEq>(
 
 impl Cluster {
     pub(crate) async fn address(&self, path: &str) -> anyhow::Result<Address> {
-        let (key, steps) = (&self.config.key, DerivationPath::parse(path)?);
+        let key = &self.config.key;
+        let steps = DerivationPath::parse(path)?;
         let derive = async |node: Client| Ok(node.derive(key, &steps).await?.evm_address);
         let address = match agreed(&self.client, "the sending address", derive).await {
             Err(error) if error.refused().is_some_and(|refused| refused.reason == Reason::KeyNotFound) => None,
@@ -226,8 +228,8 @@ impl Cluster {
         let Ok(intent) = SignedIntent::from_bytes(&version.intent.0, self.client.profile()) else {
             return Answer::Lapsed;
         };
-        let (is_pending, has_expired) =
-            (version.signature == Signature::AwaitingApproval, intent.intent().expires_at < now());
+        let is_pending = version.signature == Signature::AwaitingApproval;
+        let has_expired = intent.intent().expires_at < now();
         if is_pending && is_undecided(&self.client, intent.request_id(), &["waiting", "approved"]).await {
             return Answer::Pending;
         }

@@ -155,12 +155,15 @@ impl Pay {
             return Ok(sender.preview(self.order).await?.map_or_else(|status| outcome(&status), preview));
         }
         let status = sender.add(self.order).await?;
-        let (row, id, state) = (status.payment.row, &status.payment.terms.id, status.payment.progress.state);
+        let row = status.payment.row;
+        let id = &status.payment.terms.id;
+        let state = status.payment.progress.state;
         if self.no_wait {
             let advice = "The payment proceeds while `tally send run` is running.";
             return Ok(if state.is_final() { outcome(&status) } else { show(&status).append_if_success(advice) });
         }
-        let (started, mut shown) = (Instant::now(), None);
+        let started = Instant::now();
+        let mut shown = None;
         let is_over = async || {
             let progress = sender.status(id).await?.payment.progress;
             let step = Some((progress.state, progress.notice.clone()));
@@ -194,7 +197,8 @@ async fn drive_until(
     out: Printer,
     mut is_over: impl AsyncFnMut() -> anyhow::Result<bool>,
 ) -> anyhow::Result<bool> {
-    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
     if is_over().await? {
         return Ok(true);
     }
@@ -215,7 +219,8 @@ async fn drive_until(
 }
 
 fn headline(Status { payment, .. }: &Status) -> String {
-    let (terms, state) = (&payment.terms, payment.progress.state);
+    let terms = &payment.terms;
+    let state = payment.progress.state;
     let request = if payment.is_cancelled && !state.is_final() { " (cancellation requested)" } else { "" };
     format!("{} {}{request}: {} {} to {}", terms.id, state.name(), terms.amount, terms.asset, terms.to.0)
 }
@@ -265,7 +270,8 @@ fn preview(plan: Plan) -> CommandOutput {
         Plan::Wait(notice) => (Exit::Unavailable, "wait", Some(notice), None),
         Plan::End(ending) => (exit(ending.state), "deny", ending.notice, None),
     };
-    let (notice, offer) = (notice.as_ref(), offer.as_ref());
+    let notice = notice.as_ref();
+    let offer = offer.as_ref();
     let document = json!({
         "dry_run": true, "verdict": verdict,
         "reason": notice.map(|notice| &notice.reason), "detail": notice.map(|notice| &notice.detail),

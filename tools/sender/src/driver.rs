@@ -58,7 +58,8 @@ impl Running {
         chain: Arc<Chain>,
         log: impl Fn(&str) + Send + 'static,
     ) -> std::io::Result<Self> {
-        let ((stop, stopping), (end, ended)) = (watch::channel(()), oneshot::channel());
+        let (stop, stopping) = watch::channel(());
+        let (end, ended) = oneshot::channel();
         let drive = move || drop(end.send(drive(config, &chain, stopping, log)));
         std::thread::Builder::new().name("sender".into()).spawn(drive)?;
         Ok(Self { stop, ended })

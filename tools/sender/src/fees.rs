@@ -48,7 +48,8 @@ impl Market {
 
     /// The offer that replaces an earlier one in the endpoints' pools, unless it would exceed the cap.
     pub(crate) fn replacement(self, earlier: Fees, cap: u128) -> Option<Fees> {
-        let (max, tip) = (raised(earlier.max), raised(earlier.tip.unwrap_or(earlier.max)));
+        let max = raised(earlier.max);
+        let tip = raised(earlier.tip.unwrap_or(earlier.max));
         let usual = self.offer(cap);
         (max <= cap).then(|| Fees { max: usual.max.max(max), tip: usual.tip.map(|usual| usual.max(tip)) })
     }

@@ -97,7 +97,8 @@ impl Outbox {
         if owner == self.identity || self.is_unused()? {
             return Ok(());
         }
-        let (path, identity) = (self.db.path().unwrap_or_default(), &self.identity);
+        let path = self.db.path().unwrap_or_default();
+        let identity = &self.identity;
         Err(UsageError(format!("the outbox {path} belongs to {owner}; give {identity} a `state` of its own")).into())
     }
 
@@ -192,7 +193,8 @@ impl Outbox {
     }
 
     pub(crate) fn slot(&self, from: Address, nonce: u64) -> anyhow::Result<Option<Slot>> {
-        let (sql, key) = ("SELECT slot FROM slots WHERE address = ? AND nonce = ?", from.to_string());
+        let sql = "SELECT slot FROM slots WHERE address = ? AND nonce = ?";
+        let key = from.to_string();
         Ok(self.db.query_row(sql, params![key, nonce.cast_signed()], |row| document(row, 0)).optional()?)
     }
 
@@ -230,7 +232,9 @@ impl Outbox {
     fn payments(&self, filter: &str, values: impl Params) -> anyhow::Result<Vec<Payment>> {
         let sql = format!("SELECT row, terms, transfer, is_cancelled, progress FROM payments WHERE {filter}");
         self.rows(&sql, values, |row| {
-            let (terms, transfer, progress) = (document(row, 1)?, document(row, 2)?, document(row, 4)?);
+            let terms = document(row, 1)?;
+            let transfer = document(row, 2)?;
+            let progress = document(row, 4)?;
             Ok(Payment { row: row.get(0)?, terms, transfer, is_cancelled: row.get(3)?, progress })
         })
     }
@@ -288,7 +292,8 @@ impl Write<'_> {
 
     /// Queues a report, in place of an earlier one for the same request.
     pub(crate) fn report(&self, version: &Version, outcome: Outcome, hash: B256) -> anyhow::Result<()> {
-        let (request, at) = (version.request_id().to_string(), now().0.cast_signed());
+        let request = version.request_id().to_string();
+        let at = now().0.cast_signed();
         let sql = "INSERT OR REPLACE INTO reports VALUES (?, ?, ?, ?, ?, 0)";
         self.execute(sql, params![request, version.payment, outcome.as_str(), hash.to_string(), at])
     }

@@ -249,7 +249,9 @@ pub(crate) struct Progress {
 
 impl Progress {
     pub(crate) fn end(&mut self, Ending { state, notice }: Ending) {
-        (self.state, self.notice, self.holds_nonce) = (state, notice, false);
+        self.state = state;
+        self.notice = notice;
+        self.holds_nonce = false;
     }
 }
 
@@ -276,7 +278,8 @@ impl Status {
     /// The document that the command line and the agent return.
     pub fn to_json(&self) -> Value {
         let Payment { terms, progress, is_cancelled, .. } = &self.payment;
-        let (notice, place) = (progress.notice.as_ref(), progress.place.as_ref());
+        let notice = progress.notice.as_ref();
+        let place = progress.place.as_ref();
         json!({
             "id": terms.id, "asset": terms.asset, "amount": terms.amount, "to": terms.to, "note": terms.note,
             "state": progress.state, "final": progress.state.is_final(), "cancel_requested": is_cancelled,

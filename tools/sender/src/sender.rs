@@ -59,7 +59,8 @@ impl Sender {
         if let Some(status) = self.repeated(&terms).await? {
             return Ok(status);
         }
-        let (transfer, new) = (self.transfer(&terms).await?, terms.clone());
+        let transfer = self.transfer(&terms).await?;
+        let new = terms.clone();
         self.checked.get_or_try_init(|| self.check_first_use()).await?;
         self.with_outbox(move |outbox| outbox.write("add", |write| write.add(&new, &transfer))).await?;
         // Another process may have added the ID first.
@@ -108,7 +109,8 @@ impl Sender {
         &self,
         work: impl FnOnce(&mut Driver) -> anyhow::Result<T> + Send + 'static,
     ) -> anyhow::Result<T> {
-        let (config, chain) = (self.config.clone(), self.chain.clone());
+        let config = self.config.clone();
+        let chain = self.chain.clone();
         let run = move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             work(&mut Driver::open(config, &chain, &runtime)?)

@@ -32,13 +32,15 @@ pub(crate) struct Draft {
 
 impl Draft {
     pub(crate) fn unsigned(&self, chain_id: u64, nonce: u64) -> Vec<u8> {
-        let (Call { to, value, input }, Fees { max, tip }) = (self.transfer.call(), self.fees);
+        let Call { to, value, input } = self.transfer.call();
+        let Fees { max, tip } = self.fees;
         let fees = tip.map_or(EvmFees::Legacy { gas_price: max }, |tip| EvmFees::FeeMarket {
             max_priority_fee_per_gas: tip,
             max_fee_per_gas: max,
             access_list: Vec::new(),
         });
-        let (to, value) = (Some(to.into_array()), value.into());
+        let to = Some(to.into_array());
+        let value = value.into();
         evm_unsigned(&EvmFields { chain_id, nonce, fees, gas_limit: self.gas, to, value, input })
     }
 
@@ -256,7 +258,8 @@ impl Slot {
         let Inclusion { hash, block } = executed.inclusion;
         if let Some(origin) = origin.filter(|origin| origin.payment == Some(payment.row)) {
             progress.request_id = Some(origin.request.to_string());
-            (progress.transaction, progress.block) = (Some(hash), Some(block));
+            progress.transaction = Some(hash);
+            progress.block = Some(block);
             return progress.end(executed.ending(&payment.transfer));
         }
         if origin.is_none() && executed.has_succeeded && executed.resembles(&payment.transfer) {
@@ -280,7 +283,9 @@ impl Slot {
         }
         // The ending waits for one more check of the cluster's requests, in case the outbox is an old copy.
         progress.state = if progress.ending.is_some() { State::Stopping } else { State::Queued };
-        (progress.holds_nonce, progress.transaction, progress.block) = (false, None, None);
+        progress.holds_nonce = false;
+        progress.transaction = None;
+        progress.block = None;
     }
 }
 

@@ -132,7 +132,8 @@ fn token_payment_needs_its_exact_transfer_log() {
 fn outbox_is_tied_to_a_key_only_by_an_open_payment_or_a_nonce() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("send.db");
-    let (typo, hot) = (Outbox::open(&path, "hto").unwrap(), Outbox::open(&path, "hot").unwrap());
+    let typo = Outbox::open(&path, "hto").unwrap();
+    let hot = Outbox::open(&path, "hot").unwrap();
     let mut first = Payment { progress: Progress::default(), ..payment(1) };
     typo.write("add", |write| write.add(&first.terms, &first.transfer)).unwrap();
     let take_nonce = || hot.write("request", |write| write.close(&slot(None, &[])));
@@ -182,7 +183,8 @@ fn replacements_raise_both_fields_by_a_tenth_until_the_cap() {
 
 #[test]
 fn filler_can_outbid_a_plain_payment_at_the_cap() {
-    let (max_fee, market) = (10_u128.pow(16), Market::Eip1559 { base: 1, tip: 1 });
+    let max_fee = 10_u128.pow(16);
+    let market = Market::Eip1559 { base: 1, tip: 1 };
     let cap = |transfer| price_cap(max_fee, gas_limit(&transfer, 21_000));
     let fees = market.generous_offer(cap(Transfer { token: None, ..payment(1).transfer }));
     assert!(market.replacement(fees, cap(Transfer::filler(FROM))).is_some());
@@ -283,7 +285,8 @@ fn orders_are_exact_or_refused() {
 #[test]
 fn outbox_keeps_the_first_content_of_an_id_and_has_one_owner_and_one_driver() {
     let folder = tempfile::tempdir().unwrap();
-    let (path, link) = (folder.path().join("send.db"), folder.path().join("link.db"));
+    let path = folder.path().join("send.db");
+    let link = folder.path().join("link.db");
     std::thread::scope(|threads| {
         for _ in 0..8 {
             threads.spawn(|| {

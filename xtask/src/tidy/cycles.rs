@@ -88,7 +88,8 @@ fn module_path(file: &SourceFile) -> Option<Vec<&str>> {
 /// The paths that lead through the crate root, in a file that is `file_depth` modules below it.
 fn references(file: &SourceFile, file_depth: usize) -> Vec<Reference> {
     let tokens = without_tests(&file.lexed.tokens);
-    let (mut rest, mut found) = (tokens.as_slice(), Vec::new());
+    let mut rest = tokens.as_slice();
+    let mut found = Vec::new();
     // For each open brace, whether it belongs to an inline module.
     let mut braces: Vec<bool> = Vec::new();
     while let Some(token) = rest.split_off_first() {
@@ -141,7 +142,8 @@ fn skip(rest: &mut &[Token], words: &[&str]) -> bool {
 
 /// Searches breadth first. The cycle begins and ends with `start`.
 fn shortest_cycle<'a>(graph: &Graph<'a>, start: &'a str) -> Option<Vec<&'a str>> {
-    let (mut paths, mut seen) = (VecDeque::from([vec![start]]), BTreeSet::new());
+    let mut paths = VecDeque::from([vec![start]]);
+    let mut seen = BTreeSet::new();
     while let Some(path) = paths.pop_front() {
         for &next in graph.get(path.last()?).into_iter().flat_map(BTreeMap::keys) {
             let longer = [path.as_slice(), &[next]].concat();

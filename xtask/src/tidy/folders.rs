@@ -119,7 +119,9 @@ fn find_layer(path: &[String]) -> Option<(usize, &'static str)> {
 
 /// Resolves the path or the `use` tree at the start of `tokens`, which occur in `module`, to absolute paths.
 fn paths(tokens: &[Token], module: &[String]) -> Vec<Vec<String>> {
-    let (mut found, mut prefixes, mut path) = (Vec::new(), Vec::new(), module.to_vec());
+    let mut found = Vec::new();
+    let mut prefixes = Vec::new();
+    let mut path = module.to_vec();
     let mut previous = "";
     for token in tokens {
         match (previous, token.text.as_str()) {

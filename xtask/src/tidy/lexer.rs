@@ -96,7 +96,8 @@ impl<'a> Lexer<'a> {
     fn apostrophe(&mut self) {
         let inside = self.rest.get(1..).unwrap_or_default();
         let mut chars = inside.chars();
-        let (first, second) = (chars.next(), chars.next());
+        let first = chars.next();
+        let second = chars.next();
         if first == Some('\\') {
             self.token(quoted_len(self.rest, '\''), "\"\"");
         } else if let (Some(only), Some('\'')) = (first, second) {
@@ -117,12 +118,15 @@ fn word_len(text: &str) -> usize {
 
 /// Block comments nest.
 fn block_comment_len(text: &str) -> usize {
-    let (mut depth, mut position) = (0_usize, 0);
+    let mut depth = 0_usize;
+    let mut position = 0;
     while let Some(rest) = text.get(position..) {
         if rest.starts_with("/*") {
-            (depth, position) = (depth + 1, position + 2);
+            depth = depth + 1;
+            position = position + 2;
         } else if rest.starts_with("*/") {
-            (depth, position) = (depth - 1, position + 2);
+            depth = depth - 1;
+            position = position + 2;
             if depth == 0 {
                 return position;
             }

@@ -87,7 +87,8 @@ fn find_impure_name(tokens: &[Token]) -> Option<String> {
 
 /// The first forbidden module in `use std::{a, b::{c}}`; `tokens` starts behind the brace.
 fn find_impure_module_in_group(tokens: &[Token]) -> Option<&'static str> {
-    let (mut depth, mut at_start) = (0_usize, true);
+    let mut depth = 0_usize;
+    let mut at_start = true;
     for token in tokens {
         match token.text.as_str() {
             "{" => depth += 1,
@@ -107,7 +108,8 @@ fn find_impure_module_in_group(tokens: &[Token]) -> Option<&'static str> {
 
 /// The tokens without the items that exist only under `cfg(test)`.
 pub(super) fn without_tests(tokens: &[Token]) -> Vec<Token> {
-    let (mut remaining, mut position) = (Vec::new(), 0);
+    let mut remaining = Vec::new();
+    let mut position = 0;
     while let Some(token) = tokens.get(position) {
         if let Some(after) = tokens.get(position..).and_then(test_attribute_len) {
             position += after;
@@ -131,7 +133,8 @@ fn test_attribute_len(tokens: &[Token]) -> Option<usize> {
 
 /// The length of an item, field or variant with its further attributes: to its `;` or `,` or the end of its braces.
 fn item_len(tokens: &[Token]) -> usize {
-    let (mut position, mut is_item) = (0, false);
+    let mut position = 0;
+    let mut is_item = false;
     while let Some(token) = tokens.get(position) {
         let rest = tokens.get(position..).unwrap_or_default();
         match token.text.as_str() {

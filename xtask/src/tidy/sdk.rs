@@ -21,7 +21,8 @@ const TESTING_FILE: &str = "src/testing.rs";
 /// The names of the released types; none if there is no released program, so that every type counts as new.
 pub fn released(root: &Path) -> BTreeSet<String> {
     let read = |path| lex(&fs::read_to_string(root.join(path)).unwrap_or_default()).tokens;
-    let (program, aliases) = (read(RELEASED_TYPES_FILE), read(ALIASES_FILE));
+    let program = read(RELEASED_TYPES_FILE);
+    let aliases = read(ALIASES_FILE);
     let program = words(&program);
     let imports = program.split(|word| *word == ";").filter_map(|item| item.strip_prefix(&["use", "tally_client"]));
     let mut names: BTreeSet<_> = imports.flatten().map(|word| (*word).to_owned()).collect();
@@ -88,7 +89,9 @@ fn has_private_field(rest: &[&str]) -> bool {
         return false;
     }
     // Each field as its words outside of brackets, so that `pub(crate) a: Map<K, V>` is one field.
-    let (mut outer, mut depth, mut previous) = (Vec::new(), 0_usize, "");
+    let mut outer = Vec::new();
+    let mut depth = 0_usize;
+    let mut previous = "";
     for word in body {
         match word {
             "crate" | "super" | "in" if depth == 1 && outer.last() == Some(&"pub") => return true,

@@ -93,7 +93,8 @@ fn functions(tokens: &[Token]) -> Vec<Function> {
 
 /// The line of the brace that closes the first body in `tokens`, unless a `;` comes first.
 fn body_end(tokens: &[Token]) -> Option<usize> {
-    let (mut depth, mut in_body) = (0_usize, false);
+    let mut depth = 0_usize;
+    let mut in_body = false;
     for token in tokens {
         match token.text.as_str() {
             ";" if depth == 0 => return None,

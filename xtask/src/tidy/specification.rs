@@ -64,7 +64,8 @@ fn compare(text: &str, items: &[(usize, Item<'_>)]) -> Vec<Finding> {
 /// Reads a table row whose first two cells are code, and whose second cell is a Rust file.
 fn row(line: &str) -> Option<Item<'_>> {
     let mut cells = line.strip_prefix('|')?.split('|').map(|cell| cell.trim().strip_prefix('`')?.strip_suffix('`'));
-    let (name, file) = (cells.next()??, Path::new(cells.next()??));
+    let name = cells.next()??;
+    let file = Path::new(cells.next()??);
     (file.extension()? == "rs").then(|| Item { file, name, definition: cells.next().flatten() })
 }
 

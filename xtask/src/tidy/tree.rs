@@ -108,7 +108,8 @@ fn read(path: &Path) -> anyhow::Result<String> {
 /// Every file below `directory` with this extension, except built and generated ones. They are sorted, so that a report
 /// does not depend on the file system.
 pub fn files(directory: &Path, wanted_extension: &str) -> anyhow::Result<Vec<PathBuf>> {
-    let (mut files, mut directories) = (Vec::new(), vec![directory.to_path_buf()]);
+    let mut files = Vec::new();
+    let mut directories = vec![directory.to_path_buf()];
     while let Some(current) = directories.pop() {
         for entry in fs::read_dir(&current).with_context(|| format!("cannot read {}", current.display()))? {
             let path = entry?.path();

@@ -144,7 +144,8 @@ mod tests {
         let profile = profile(dir.path());
         let params =
             |text: &str| RequestParams::sign_message(KeyName::parse("fast").unwrap(), text.as_bytes().to_vec());
-        let (requests, path) = ([params("one"), params("two")], dir.path().join("profile.toml"));
+        let requests = [params("one"), params("two")];
+        let path = dir.path().join("profile.toml");
         let stored = BatchStore::for_command(&path, &[b"fast", b"one two"]);
         let (first, resumed) = stored.load_or_sign(&profile, &requests).unwrap();
         assert!(!resumed);

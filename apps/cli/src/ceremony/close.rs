@@ -30,7 +30,8 @@ pub struct Close {
 impl Close {
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
         let mut folder = Folder::read(&self.dir)?;
-        let (run, key) = (&folder.run, administrator_key(&folder.run, &self.key)?);
+        let run = &folder.run;
+        let key = administrator_key(&folder.run, &self.key)?;
         if run.closing.is_some() {
             return Ok(next::after(&folder, vec!["the closing record is already written".into()]));
         }
@@ -39,7 +40,8 @@ impl Close {
             UsageError("the run has unfinished steps; see `tally ceremony next`".into())
         );
         let client = cluster::client(profile, run)?;
-        let (bundle, endpoints) = (cluster::bundle(&client).await?, cluster::endpoints(&client).await);
+        let bundle = cluster::bundle(&client).await?;
+        let endpoints = cluster::endpoints(&client).await;
         if run.is_aborted() {
             ensure_retired(run, &endpoints).await?;
         }
@@ -94,7 +96,8 @@ async fn ensure_retired(run: &Run, endpoints: &[Endpoint]) -> anyhow::Result<()>
 
 async fn checkpoint(endpoint: &Endpoint, roster: &Roster, node: &NodeName) -> anyhow::Result<LogHead> {
     let identity = &roster.node(node).with_context(|| format!("the roster has no node {node} any more"))?.identity;
-    let (note, origin) = (endpoint.client.checkpoint().await?.note, origin(&roster.cluster, node));
+    let note = endpoint.client.checkpoint().await?.note;
+    let origin = origin(&roster.cluster, node);
     let checkpoint =
         Checkpoint::verify(&note, &origin, &origin, identity).with_context(|| format!("the checkpoint of {node}"))?;
     Ok(LogHead { node: node.clone(), size: checkpoint.size, root: HexDigest(checkpoint.root) })

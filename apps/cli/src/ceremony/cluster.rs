@@ -19,7 +19,8 @@ pub struct Endpoint {
 /// The profile's client, which must be for the run's cluster.
 pub fn client(profile: &ProfileArg, run: &Run) -> anyhow::Result<Client> {
     let client = profile.client()?;
-    let (own, wanted) = (&client.profile().cluster, &run.opening.body.cluster);
+    let own = &client.profile().cluster;
+    let wanted = &run.opening.body.cluster;
     ensure!(own == wanted, UsageError(format!("the profile is for the cluster {own}, but the run is for {wanted}")));
     Ok(client)
 }

@@ -16,7 +16,8 @@ use tally_domain::passkey::mnemonic;
 
 /// The heading of `tally ceremony next`.
 pub fn status(run: &Run) -> Vec<String> {
-    let (opening, finished) = (&run.opening.body, run.tasks.iter().filter(|task| task.is_finished()).count());
+    let opening = &run.opening.body;
+    let finished = run.tasks.iter().filter(|task| task.is_finished()).count();
     let mode = if run.mode == Mode::Rehearsal { "REHEARSAL: " } else { "" };
     let aborted = if run.is_aborted() { "; aborted" } else { "" };
     vec![
@@ -28,8 +29,10 @@ pub fn status(run: &Run) -> Vec<String> {
 
 /// Returns a command's result, followed by the next actions.
 pub fn after(folder: &Folder, mut lines: Vec<String>) -> CommandOutput {
-    let (run, result) = (&folder.run, lines.clone());
-    let (cues, entry) = (cues(folder), entry_lines(run).filter(|_| run.mode == Mode::Real));
+    let run = &folder.run;
+    let result = lines.clone();
+    let cues = cues(folder);
+    let entry = entry_lines(run).filter(|_| run.mode == Mode::Real);
     lines
         .extend(run.closing_mismatch.iter().map(|why| format!("The folder does not match its closing record: {why}.")));
     lines.extend(run.transcript().map(|digest| format!("The run is closed. Its transcript has the digest {digest}.")));
@@ -47,7 +50,8 @@ pub fn after(folder: &Folder, mut lines: Vec<String>) -> CommandOutput {
 }
 
 fn cues(folder: &Folder) -> Vec<Cue> {
-    let (run, commands) = (&folder.run, Commands::new(folder));
+    let run = &folder.run;
+    let commands = Commands::new(folder);
     let pending = run.pending();
     let mut cues: Vec<_> = pending
         .iter()
@@ -62,7 +66,8 @@ fn cues(folder: &Folder) -> Vec<Cue> {
                 match &task.state {
                     TaskState::Ready => cues.push(step(&commands, task)),
                     TaskState::Blocked(why) if !pending.iter().any(|record| resolves(record, task)) => {
-                        let (id, name) = (&task.step.id, &task.holder.name);
+                        let id = &task.step.id;
+                        let name = &task.holder.name;
                         let action = format!(
                             "step {id} of {name} needs an exception, because {why}. If another site has \
                              files that this folder lacks, copy them first."

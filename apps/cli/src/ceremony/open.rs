@@ -42,11 +42,14 @@ pub struct Open {
 
 impl Open {
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
-        let (script, cast) = (read_script(&self.script)?, read_source(&self.people, Cast::parse)?);
-        let (key, mode) = (keyfile::read(&self.key)?, if self.rehearsal { Mode::Rehearsal } else { Mode::Real });
+        let script = read_script(&self.script)?;
+        let cast = read_source(&self.people, Cast::parse)?;
+        let key = keyfile::read(&self.key)?;
+        let mode = if self.rehearsal { Mode::Rehearsal } else { Mode::Real };
         if !Folder::is_unused(&self.dir)? {
             let folder = Folder::read(&self.dir)?;
-            let (run, opening) = (&folder.run, &folder.run.opening.body);
+            let run = &folder.run;
+            let opening = &folder.run.opening.body;
             let is_same = run.script == script && run.mode == mode && opening.key == self.name;
             let is_same = is_same && opening.people == cast.people && opening.seats == cast.seats;
             ensure!(is_same, UsageError(format!("{} holds another run; choose a new folder", self.dir.display())));
@@ -107,7 +110,8 @@ impl Open {
 
     /// Refuses a run that `ceremonies.toml` would not accept. Returns a warning if that file lacks the key.
     fn check_entry(&self, script: &Script, bundle: &Bundle) -> Result<Option<String>, UsageError> {
-        let (name, digest) = (&self.name, script.digest);
+        let name = &self.name;
+        let digest = script.digest;
         if script.adopts_key() {
             check_adoption(name, bundle).map_err(usage)?;
         }

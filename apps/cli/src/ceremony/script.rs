@@ -41,7 +41,8 @@ pub struct Check {
 impl Init {
     pub fn run(self) -> anyhow::Result<CommandOutput> {
         let text = SHIPPED.iter().find(|(name, _)| *name == self.script).map_or("", |(_, text)| *text);
-        let (script_path, people_path) = (self.dir.join("script.toml"), self.dir.join("people.toml"));
+        let script_path = self.dir.join("script.toml");
+        let people_path = self.dir.join("people.toml");
         disk::must_be_new(&script_path).and_then(|()| disk::must_be_new(&people_path))?;
         disk::make_dir(&self.dir)?;
         disk::create(&script_path, text, Mode::Public)?;

@@ -41,7 +41,8 @@ pub struct Sign {
 impl Sign {
     pub fn run(self) -> anyhow::Result<CommandOutput> {
         let mut folder = Folder::read(&self.dir)?;
-        let (run, label) = (folder.run.clone(), &self.record);
+        let run = folder.run.clone();
+        let label = &self.record;
         let mut pending = run.pending();
         pending.retain(|record| record.body.label() == *label);
         let is_known =
@@ -144,7 +145,8 @@ fn confirm(lines: &[String]) -> anyhow::Result<()> {
 
 /// Describes a record for the person who signs it.
 pub fn describe(run: &Run, body: &Body) -> Vec<String> {
-    let (opening, mode) = (&run.opening.body, if run.mode == Mode::Rehearsal { "REHEARSAL " } else { "" });
+    let opening = &run.opening.body;
+    let mode = if run.mode == Mode::Rehearsal { "REHEARSAL " } else { "" };
     let mut lines = vec![format!("{mode}{}: {}", body.label(), opening.title)];
     lines.push(field(
         "key",

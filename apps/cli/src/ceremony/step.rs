@@ -68,7 +68,8 @@ impl Performance<'_> {
 
 impl Step {
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
-        let (mut folder, key) = (Folder::read(&self.dir)?, keyfile::read(&self.key)?);
+        let mut folder = Folder::read(&self.dir)?;
+        let key = keyfile::read(&self.key)?;
         let task = self.task(&folder.run, folder.run.participant_with(&key).map_err(usage)?)?.clone();
         let heading = format!("step {} of {}", task.step.id, task.holder.name);
         let failure = self.failed.clone().map(|reason| Outcome::Failed { reason });
@@ -122,7 +123,8 @@ impl Step {
 
     /// Checks the typed values before the step has any effect.
     fn typed_fields(&self, task: &Task) -> anyhow::Result<BTreeMap<String, String>> {
-        let (mut fields, names) = (BTreeMap::new(), &task.step.fields);
+        let mut fields = BTreeMap::new();
+        let names = &task.step.fields;
         let wanted = if names.is_empty() {
             "no --field".into()
         } else {
@@ -140,7 +142,8 @@ impl Step {
     }
 
     async fn perform(&self, performance: &mut Performance<'_>, profile: &ProfileArg) -> anyhow::Result<Outcome> {
-        let (run, task) = (&performance.folder.run, performance.task);
+        let run = &performance.folder.run;
+        let task = performance.task;
         let file = || -> Result<&Path, UsageError> {
             self.file
                 .as_deref()

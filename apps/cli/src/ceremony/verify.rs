@@ -66,7 +66,8 @@ impl Verify {
 }
 
 fn render(run: &Run, report: &Report) -> CommandOutput {
-    let (opening, transcript) = (&run.opening.body, run.transcript().map(|digest| digest.to_string()));
+    let opening = &run.opening.body;
+    let transcript = run.transcript().map(|digest| digest.to_string());
     let (exit, verdict) = if report.passed() { (Exit::Done, "VERIFIED") } else { (Exit::Other, "NOT VERIFIED") };
     let mode = if run.mode == Mode::Rehearsal { "rehearsal of " } else { "" };
     let mut lines =
@@ -129,11 +130,13 @@ impl Print {
 /// Checks transcripts against a draft's `ceremonies.toml`. Returns a line for each transcript, and a warning for each
 /// newly completed entry that has none.
 pub fn check_transcripts(dirs: &[PathBuf], previous: Option<&Bundle>, draft: &Bundle) -> anyhow::Result<Vec<String>> {
-    let (mut lines, mut checked) = (Vec::new(), Vec::new());
+    let mut lines = Vec::new();
+    let mut checked = Vec::new();
     for dir in dirs {
         let run = Folder::read(dir)?.run;
         check_entry(&run, draft).map_err(|error| anyhow!("{}: {error}; nothing was signed", dir.display()))?;
-        let (name, exceptions) = (run.opening.body.key.clone(), run.effective_exceptions().count());
+        let name = run.opening.body.key.clone();
+        let exceptions = run.effective_exceptions().count();
         let people = run.participants().map(|person| person.name.as_str()).collect::<Vec<_>>().join(", ");
         lines.push(format!(
             "ceremonies.toml names the transcript of {name}: {exceptions} exception(s), signed by {people}"

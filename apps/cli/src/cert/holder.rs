@@ -127,7 +127,8 @@ impl TlsIdentity {
             }),
             CertSubject::Client(id) => ("client.csr", format!("--client {id}")),
         };
-        let (file, hash) = (self.dir.join(name), pem::spki_sha256(key));
+        let file = self.dir.join(name);
+        let hash = pem::spki_sha256(key);
         disk::replace(&file, self.subject.params(&self.cluster)?.serialize_request(key)?.pem()?)?;
         let entry = self.enrolment.as_ref().map(|enrolment| &enrolment.entry);
         let enrolment_file = entry.map(|_| self.dir.join(ENROLMENT_FILE));

@@ -59,8 +59,11 @@ impl Install {
 
     /// Verifies and installs the certificate.
     pub fn install(&self) -> anyhow::Result<CommandOutput> {
-        let (tls_identity, chain) = (TlsIdentity::open(&self.dir)?, CertChain::read(&self.cert)?);
-        let (tls, hash, cert_path) = (&tls_identity.tls, &chain.first_details.spki_sha256, self.cert.display());
+        let tls_identity = TlsIdentity::open(&self.dir)?;
+        let chain = CertChain::read(&self.cert)?;
+        let tls = &tls_identity.tls;
+        let hash = &chain.first_details.spki_sha256;
+        let cert_path = self.cert.display();
         let matches_key = |key: &Path| anyhow::Ok(key.exists() && pem::spki_sha256(&pem::read_key(key)?) == *hash);
         let is_new_key = matches_key(&tls_identity.pending_key_path())?;
         if !is_new_key && !matches_key(&tls.key)? {
@@ -143,14 +146,16 @@ fn must_hold_no_key(file: &Path) -> anyhow::Result<()> {
 
 /// Replaces the current key with the pending one. Returns the new path of the old key, if it still existed.
 fn promote_next_key(tls_identity: &TlsIdentity, hash: &str) -> anyhow::Result<Option<PathBuf>> {
-    let (key, next) = (&tls_identity.tls.key, tls_identity.pending_key_path());
+    let key = &tls_identity.tls.key;
+    let next = tls_identity.pending_key_path();
     let old = key.exists().then(|| disk::with_suffix(key, &format!(".before-{hash:.8}")));
     old.as_deref().map(disk::must_be_new).transpose()?;
     let swap = || {
         if let Some(old) = &old {
             disk::copy_owner(&next, key)?;
             // A node may read a key that root owns through its group.
-            let (current, new) = (key.metadata()?, next.metadata()?);
+            let current = key.metadata()?;
+            let new = next.metadata()?;
             if is_systemd_or_kubernetes_secret(current.mode() & 0o777, new.uid()) {
                 std::fs::set_permissions(&next, current.permissions())?;
             }
@@ -172,7 +177,8 @@ fn verify_chain(tls_identity: &TlsIdentity, chain: &CertChain, authorities: &Cer
     );
     let mut roots = RootCertStore::empty();
     authorities.certificates.iter().try_for_each(|ca_cert| roots.add(ca_cert.clone()))?;
-    let (roots, provider) = (Arc::new(roots), Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
+    let roots = Arc::new(roots);
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let (end_entity, intermediates) = chain.certificates.split_first().context("the chain holds no certificate")?;
     let client_verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build()?;
     client_verifier.verify_client_cert(end_entity, intermediates, UnixTime::now()).map_err(|error| match error {

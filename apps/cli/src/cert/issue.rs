@@ -43,7 +43,8 @@ struct Request {
 impl Issue {
     /// Checks every request and output path before it writes anything.
     pub fn run(self) -> anyhow::Result<CommandOutput> {
-        let (requests, ca_copy) = (self.requests()?, self.out.join(authority::CERT));
+        let requests = self.requests()?;
+        let ca_copy = self.out.join(authority::CERT);
         let mut paths = BTreeSet::from([self.authority.join(authority::CERT)]);
         for path in requests.iter().map(|request| &request.out).chain([&ca_copy]) {
             disk::must_be_new(path)?;
@@ -61,7 +62,8 @@ impl Issue {
             }
         };
         disk::make_dir(&self.out)?;
-        let (mut lines, mut issued) = (Vec::new(), Vec::new());
+        let mut lines = Vec::new();
+        let mut issued = Vec::new();
         for Request { subject, key, days, out } in &requests {
             disk::create(out, ca.issue_certificate(subject, key, *days)?, Mode::Public)?;
             let details = CertChain::read(out)?.first_details;
@@ -76,7 +78,8 @@ impl Issue {
 
     fn requests(&self) -> anyhow::Result<Vec<Request>> {
         let request = |name: &str, subject, file: &str, default_days| {
-            let (days, out) = (self.days.unwrap_or(default_days), self.out.join(format!("{name}.pem")));
+            let days = self.days.unwrap_or(default_days);
+            let out = self.out.join(format!("{name}.pem"));
             anyhow::Ok(Request { subject, key: CsrKey::read(file.as_ref())?, days, out })
         };
         let mut all = Vec::new();

@@ -28,7 +28,8 @@ pub struct Renew {
 
 impl Renew {
     pub fn run(self) -> anyhow::Result<CommandOutput> {
-        let (mut tls_identity, dir) = (TlsIdentity::open(&self.dir)?, shell_quote(&self.dir));
+        let mut tls_identity = TlsIdentity::open(&self.dir)?;
+        let dir = shell_quote(&self.dir);
         tls_identity.add_hosts(self.hosts.clone());
         let (enrolment_command, admin_command) = match &tls_identity.subject {
             CertSubject::Node(_, hosts) if hosts.is_empty() => {

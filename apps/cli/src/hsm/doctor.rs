@@ -95,7 +95,10 @@ pub async fn require_usable(
     pin_file: PathBuf,
     env: &[(String, String)],
 ) -> anyhow::Result<UsableHsm> {
-    let (serial, out, hsmd, timeout) = (None, None, None, TIMEOUT_SECONDS);
+    let serial = None;
+    let out = None;
+    let hsmd = None;
+    let timeout = TIMEOUT_SECONDS;
     let doctor =
         Doctor { module, token, serial, pin_file, write_token_objects: false, dry_run: false, timeout, out, hsmd };
     let (report, _) = doctor.examine(env).await?;

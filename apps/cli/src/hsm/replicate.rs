@@ -53,7 +53,9 @@ impl Replicate {
             return Err(UsageError("there is no version of a KEK to replicate".into()).into());
         }
         let progress = (!self.dry_run).then(|| Progress::start("replicating", None));
-        let (mut lines, mut rows, mut exit) = (Vec::new(), Vec::new(), Exit::Done);
+        let mut lines = Vec::new();
+        let mut rows = Vec::new();
+        let mut exit = Exit::Done;
         for (kek, version) in versions {
             let outcome = match (version.replicable, self.dry_run) {
                 (false, _) => Outcome::PrimaryOnly,

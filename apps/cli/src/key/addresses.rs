@@ -221,7 +221,8 @@ pub async fn show_address(
     kind: &AddressTypeArg,
     out: Printer,
 ) -> anyhow::Result<CommandOutput> {
-    let (child, key) = (client.derive(name, path).await?, client.key(name).await?);
+    let child = client.derive(name, path).await?;
+    let key = client.key(name).await?;
     if chain == Chain::Evm && child.evm_address.is_none() {
         let message = "the key has no EVM address: that requires the scheme ecdsa-secp256k1 and, for an HSM key, the \
              purpose `transaction`";
@@ -250,13 +251,15 @@ pub async fn show_address(
 impl Addresses {
     /// Runs the command. Only the root key is fetched from the nodes.
     pub async fn run(self, client: &Client, out: Printer) -> anyhow::Result<CommandOutput> {
-        let (key, account) = (client.key(&self.account.name).await?, &self.account.path);
+        let key = client.key(&self.account.name).await?;
+        let account = &self.account.path;
         let wallet = wallet(&key, account)?;
         ensure!(wallet.chain_code.is_some(), UsageError(ONE_ADDRESS.into()));
         let key_network = key.network.as_deref().map_or(Some(wallet.main_network().into()), ExactNetwork::of_chain);
         let address_format =
             AddressFormat::select(&key, wallet.scheme, self.chain.map_or(key_network, Chain::network), &self.kind)?;
-        let (mut lines, mut address_rows) = (Vec::new(), Vec::<Value>::new());
+        let mut lines = Vec::new();
+        let mut address_rows = Vec::<Value>::new();
         for index in self.from..self.from.saturating_add(self.count).max(self.from) {
             let path = DerivationPath::new([account.steps(), &[self.change.into(), index]].concat());
             let path = path.map_err(|e| UsageError(e.to_string()))?;
@@ -320,7 +323,8 @@ impl AccountArgs {
         let (account, network, kind) = self.read(client, kind, out).await?;
         let [multipath_descriptor, receive, change] =
             ["<0;1>", "0", "1"].map(|branch| account.descriptor(kind, branch));
-        let (with_standard_origin, electrum) = (account.descriptor_with_standard_origin(kind), account.slip132(kind));
+        let with_standard_origin = account.descriptor_with_standard_origin(kind);
+        let electrum = account.slip132(kind);
         let mut lines = vec![multipath_descriptor.clone()];
         if account.xpub().is_some() {
             lines.extend([

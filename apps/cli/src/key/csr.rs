@@ -64,7 +64,8 @@ impl Csr {
             ))
         })?;
         let details = client.key_details(&self.name).await?;
-        let (key, public) = (&details.key, signing_key(&details)?);
+        let key = &details.key;
+        let public = signing_key(&details)?;
         let info = CertReqInfo {
             version: Version::V1,
             public_key: SubjectPublicKeyInfoOwned::from_der(&public.key().to_spki())?,

@@ -88,7 +88,8 @@ fn only(client: &Client, endpoint: &str) -> Result<Client, UsageError> {
 
 async fn show(client: &Client, endpoint: &str, name: &KeyName) -> anyhow::Result<CommandOutput> {
     let client = only(client, endpoint)?;
-    let (node, keys) = (client.node().await?.node, client.one_time_keys(name).await?);
+    let node = client.node().await?.node;
+    let keys = client.one_time_keys(name).await?;
     anyhow::ensure!(keys.iter().all(|key| key.node == node), "{endpoint} has answered in the name of another node");
     anyhow::ensure!(
         !keys.is_empty(),
@@ -177,7 +178,8 @@ impl Import {
         let imported = client.import_key(&prepared.intent, &file).await;
         drop(progress);
         let imported = store.finish(&prepared, imported)?;
-        let (rule, request_id) = (imported.rule, prepared.intent.request_id().to_string());
+        let rule = imported.rule;
+        let request_id = prepared.intent.request_id().to_string();
         let text = format!("PERMITTED by rule {rule}\n{}\n{}", key_text(&imported.key), field("imported", IMPORTED));
         let more = json!({ "imported": true, "verdict": "permitted", "rule": rule, "request_id": request_id });
         let output = CommandOutput::success(text, merge(json!(imported.key), more));
@@ -196,7 +198,8 @@ impl Import {
 /// Has every signer check the import. A refused name may mean that an earlier import has succeeded, which needs no
 /// second split.
 async fn check(client: &Client, file: &SplitFile, out: Printer) -> anyhow::Result<ImportCheck> {
-    let (name, checked) = (&file.params.target.name, client.check_import(file).await);
+    let name = &file.params.target.name;
+    let checked = client.check_import(file).await;
     if checked.is_err()
         && client.key(name).await.is_ok_and(|key| key.public_key == file.params.public_key && key.state == "active")
     {

@@ -63,14 +63,16 @@ fn public_key(details: &KeyDetails, format: Format) -> Result<ExactPublicKey, Us
 
 /// The error for a key of a scheme that only newer nodes know.
 pub(super) fn unknown_scheme(details: &KeyDetails) -> UsageError {
-    let (name, scheme) = (&details.key.name, &details.exact_scheme);
+    let name = &details.key.name;
+    let scheme = &details.exact_scheme;
     UsageError(format!("key {name} has the scheme {scheme:?}, which this version does not know: update tally"))
 }
 
 fn pem(keys: &[(KeyDetails, ExactPublicKey)]) -> CommandOutput {
     let text: String = keys.iter().map(|(_, public)| public.key().to_pem()).collect();
     let entry = |(details, public): &(KeyDetails, ExactPublicKey)| {
-        let (name, pem) = (details.key.name.as_str(), public.key().to_pem());
+        let name = details.key.name.as_str();
+        let pem = public.key().to_pem();
         json!({ "name": name, "pem": pem })
     };
     let document = match keys {

@@ -68,7 +68,8 @@ fn render(name: &KeyName, target_state: RetirementState, result: &RetiredKey) ->
     let missing: Vec<_> = result.missing(target_state).into_iter().map(|node| node.as_str()).collect();
     let (exit, verdict) =
         if missing.is_empty() { (Exit::Done, target_state.as_str()) } else { (Exit::Unavailable, "unfinished") };
-    let (node_count, done_count) = (result.nodes.len(), result.nodes.len() - missing.len());
+    let node_count = result.nodes.len();
+    let done_count = result.nodes.len() - missing.len();
     let mut lines = vec![format!(
         "{}: {name} is {} at {done_count} of {node_count} nodes",
         verdict.to_uppercase(),

@@ -170,7 +170,9 @@ impl Plan {
     }
 
     fn render(&self, intent: &Intent, shares: &NewShares) -> CommandOutput {
-        let (key, epoch, id) = (&self.key, shares.epoch.0, intent.request_id);
+        let key = &self.key;
+        let epoch = shares.epoch.0;
+        let id = intent.request_id;
         let mut lines = if shares.switched {
             vec![
                 format!("SWITCHED: {key} signs with the shares of epoch {epoch}, {}", self.new_holders),

@@ -162,7 +162,8 @@ fn a_rename_is_compatible_only_if_the_released_name_is_an_alias() {
     let program = |command: Command, option: Arg| Command::new("p").subcommand(command.arg(option.required(true)));
     let released = describe(program(Command::new("old"), Arg::new("a").long("a")), &Lines::new());
     let is_compatible = |current| breaking_changes(&released, &describe(current, &released)).is_empty();
-    let (command, option) = (|| Command::new("new"), || Arg::new("b").long("b"));
+    let command = || Command::new("new");
+    let option = || Arg::new("b").long("b");
     assert!(is_compatible(program(command().alias("old"), option().alias("a"))));
     assert!(!is_compatible(program(command(), option().alias("a"))));
     assert!(!is_compatible(program(command().alias("old"), option())));

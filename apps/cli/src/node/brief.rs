@@ -14,7 +14,8 @@ pub fn verdict(responding_count: usize, node_count: usize, findings: &[Finding])
         1 => format!("; 1 {noun}"),
         _ => format!("; {count} {noun}s"),
     };
-    let (problems, warnings) = (counted(problem_count, "problem"), counted(findings.len() - problem_count, "warning"));
+    let problems = counted(problem_count, "problem");
+    let warnings = counted(findings.len() - problem_count, "warning");
     let verdict = if problem_count == 0 { "HEALTHY" } else { "UNHEALTHY" };
     format!("{verdict}: {responding_count} of {node_count} nodes respond{problems}{warnings}")
 }
@@ -24,8 +25,10 @@ pub fn status_text(endpoint: &str, response: &Result<NodeInfo, ClientError>) -> 
         Ok(node) => node,
         Err(error) => return format!("{endpoint} down\n{}", field("reason", error)),
     };
-    let (role, hsm) = (node.role.as_str(), if node.hsm.error.is_none() { "ok" } else { "NOT OK" });
-    let (reachable_count, peers) = (node.peers.iter().filter(|peer| peer.reachable).count(), node.peers.len());
+    let role = node.role.as_str();
+    let hsm = if node.hsm.error.is_none() { "ok" } else { "NOT OK" };
+    let reachable_count = node.peers.iter().filter(|peer| peer.reachable).count();
+    let peers = node.peers.len();
     let mut lines = vec![format!(
         "{} up at {endpoint}: {role}, {}, bundle {}, HSM {hsm}, {reachable_count} of {peers} peers",
         node.node, node.version, node.bundle_version

@@ -20,7 +20,8 @@ const COMBINED_KINDS: [FindingKind; 2] = [FindingKind::KeySigners, FindingKind::
 
 /// Lists the findings of the whole cluster, the most urgent first. One that several nodes report appears once.
 pub fn findings(responses: &[NodeResponse<'_>], reports: &HealthReports) -> Vec<Finding> {
-    let (mut found, mut bundles) = (BTreeSet::new(), BTreeSet::new());
+    let mut found = BTreeSet::new();
+    let mut bundles = BTreeSet::new();
     for (endpoint, response) in responses {
         let Ok(node) = response else {
             let message = format!("{endpoint} does not respond");
@@ -33,7 +34,8 @@ pub fn findings(responses: &[NodeResponse<'_>], reports: &HealthReports) -> Vec<
     }
     found.extend(signer_health(responses, reports).iter().filter_map(SignerHealth::finding));
     if bundles.len() > 1 {
-        let (message, remedy) = ("the nodes have different policy bundles", "check the log of the node that is behind");
+        let message = "the nodes have different policy bundles";
+        let remedy = "check the log of the node that is behind";
         found.insert(Finding::critical(FindingKind::BundlesDiffer, "bundle", message, remedy));
     }
     found.extend(skewed_clocks(responses).iter().map(|(node, offset_ms)| clock_skew(node, *offset_ms)));

@@ -5,7 +5,8 @@ use tally_domain::health::{self, Finding, FindingKind};
 use tally_ports::store::INTERRUPTIONS_MAX;
 
 pub fn findings(node: &NodeInfo) -> Vec<Finding> {
-    let (name, mut found) = (&node.node, Vec::new());
+    let name = &node.node;
+    let mut found = Vec::new();
     found.extend(node.bundle_not_after.and_then(|end| health::bundle_expiry(end, node.time, None)));
     found.extend(node.certificates.iter().filter_map(|one| {
         health::certificate_expiry(name, &one.whose, one.name.as_deref().unwrap_or_default(), one.not_after, node.time)

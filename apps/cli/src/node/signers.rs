@@ -158,7 +158,8 @@ impl SignerHealth {
 
     /// Describes which nodes can sign, the effect of one more loss, and the causes.
     pub fn describe(&self) -> String {
-        let (t, remaining_shares) = (self.t, self.remaining_shares());
+        let t = self.t;
+        let remaining_shares = self.remaining_shares();
         let threshold = usize::try_from(t).unwrap_or(usize::MAX);
         let frozen = if self.frozen { "FROZEN until a majority unfreezes it; after that: " } else { "" };
         let restored = self.holders.iter().filter(|holder| holder.share == Some(ShareState::Hollow)).count();

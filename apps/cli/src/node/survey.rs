@@ -45,7 +45,8 @@ impl<'a> Survey<'a> {
     pub async fn take(client: &'a Client, select: fn(&Client, usize) -> Option<Client>) -> Self {
         let queries = client.endpoints().enumerate().filter_map(|(i, endpoint)| Some((endpoint, select(client, i)?)));
         let queries = queries.map(async |(endpoint, node_client)| (endpoint, node_client.node_status().await, now()));
-        let (mut survey, mut offsets) = (Self::default(), Vec::new());
+        let mut survey = Self::default();
+        let mut offsets = Vec::new();
         for (endpoint, response, received_at) in join_all(queries).await {
             let response = response.map(|status| {
                 offsets.push(clock_offset(status.info.time, received_at));

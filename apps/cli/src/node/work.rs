@@ -13,7 +13,8 @@ const KEYS_MAX: usize = 12;
 
 /// Formats the workload as text.
 pub fn lines(node: &NodeInfo) -> Vec<String> {
-    let (work, now) = (&node.work, node.time);
+    let work = &node.work;
+    let now = node.time;
     let WorkInfo { calls, queued, requests, .. } = work;
     let mut lines = vec![field("queue", format!("{calls} calls, {queued} queued; {requests} requests"))];
     let last_signature_text = |key: &KeyUse| match key.last_signature {

@@ -40,7 +40,8 @@ fn output(old: BundleSource<'_>, new: BundleSource<'_>) -> CommandOutput {
 
 /// As [`describe`], and offers two bundles if some changes need not wait for the time lock.
 pub fn describe_draft(old: BundleSource<'_>, new: BundleSource<'_>) -> (Vec<String>, Value) {
-    let ((mut lines, json), plan) = (describe(old.bundle, new.bundle), Plan::new(old, new));
+    let (mut lines, json) = describe(old.bundle, new.bundle);
+    let plan = Plan::new(old, new);
     lines.extend(plan.offer());
     (lines, merge(json, plan.json()))
 }

@@ -119,7 +119,8 @@ impl Enrol {
             files = self.first_files(&enrolments)?;
         }
         let mut text = String::from_utf8(files.remove(ROSTER).unwrap_or_default())?;
-        let (mut lines, mut enrolled) = (Vec::new(), Vec::new());
+        let mut lines = Vec::new();
+        let mut enrolled = Vec::new();
         for (enrolment, (path, groups)) in enrolments.iter().zip(&inputs) {
             let outcome = Self::add(&mut text, enrolment, groups, is_first_bundle)
                 .map_err(|why| UsageError(format!("{}: {why}", path.display())))?;
@@ -135,7 +136,8 @@ impl Enrol {
             (false, true) => bundle::create(&self.dir, &files)?,
             (false, false) => disk::replace(&self.dir.join(ROSTER), text)?,
         }
-        let (admins, needed) = (loaded.admins().names(), loaded.admins().needed());
+        let admins = loaded.admins().names();
+        let needed = loaded.admins().needed();
         lines.extend(needed.map(|needed| format!("{needed} of {} admins must sign a bundle.", admins.len())));
         lines.push("Confirm each key with its owner.".into());
         if is_new {

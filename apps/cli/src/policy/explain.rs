@@ -190,7 +190,8 @@ mod tests {
     #[test]
     fn rejection_or_cancellation_at_any_node_is_final() {
         let explanations = |node: &str, state: &str, reason: Reason| {
-            let (reason, missing) = (Some(reason.as_str().to_owned()), Vec::new());
+            let reason = Some(reason.as_str().to_owned());
+            let missing = Vec::new();
             let outcome = OutcomeInfo { state: state.into(), reason, limit: None, room_at: None, missing };
             let explanation = ExplanationInfo { outcome: Some(outcome), decisions: Vec::new(), said: Vec::new() };
             (node.to_owned(), explanation)

@@ -112,7 +112,9 @@ impl Fetch {
             let json = json!({ "bundle": null, "nodes": nodes });
             return Ok((CommandOutput::with_exit(Exit::Unavailable, text, json), None));
         };
-        let (version, dir_text, file) = (bundle.version(), shell_quote(&dir), shell_quote(&out));
+        let version = bundle.version();
+        let dir_text = shell_quote(&dir);
+        let file = shell_quote(&out);
         let answering = clients.iter().zip(&responses).filter(|(_, (_, response))| response.is_ok());
         let next_version = next_version(answering.map(|((_, node), _)| node), version).await;
         let text = format!("wrote version {version} to {file}, and its files to {dir_text}\n{lines}");

@@ -20,7 +20,8 @@ pub async fn run(client: &Client, verbose: bool) -> anyhow::Result<CommandOutput
     let expired = expiry.filter(|(_, end)| *end <= tally_cli_support::clock::now());
     let _progress = Progress::start("comparing bundles", None);
     let undescribed = if verbose { 0 } else { all.len().saturating_sub(DESCRIBED) };
-    let (mut lines, mut bundles) = (Vec::new(), Vec::new());
+    let mut lines = Vec::new();
+    let mut bundles = Vec::new();
     for (index, bundle) in all.iter().enumerate() {
         let details = if index < undescribed { Ok(None) } else { client.policy_details(bundle.name.version).await };
         let mut below = match &details {

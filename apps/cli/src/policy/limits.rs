@@ -14,7 +14,9 @@ pub async fn run(client: &Client) -> anyhow::Result<CommandOutput> {
     let clients = (0..client.endpoints().count()).filter_map(|index| client.only(index));
     let responses = join_all(clients.map(async |node_client| node_client.once().limits().await)).await;
     let responses: Vec<LimitsInfo> = responses.into_iter().filter_map(Result::ok).collect();
-    let (limits, response_count, now) = (together(&responses), responses.len(), now());
+    let limits = together(&responses);
+    let response_count = responses.len();
+    let now = now();
     let is_quorum = u32::try_from(response_count).is_ok_and(|response_count| response_count >= quorum.votes);
     let mut lines: Vec<String> = limits.iter().map(|limit| limit_text(limit, now)).collect();
     if limits.is_empty() {
@@ -65,7 +67,8 @@ fn bucket_label(bucket: &BucketInfo) -> String {
 }
 
 fn bucket_usage(limit: &LimitInfo, bucket: &BucketInfo, now: UnixMillis) -> String {
-    let (used, remaining) = (bucket.used(), limit.max.saturating_sub(bucket.used()));
+    let used = bucket.used();
+    let remaining = limit.max.saturating_sub(bucket.used());
     let next = bucket.next_free().map_or(String::new(), |at| {
         format!("; more becomes available in {}", remaining_time(at.0.saturating_sub(now.0)))
     });

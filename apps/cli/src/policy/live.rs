@@ -232,7 +232,8 @@ fn activation_output(version: u64, outcome: Result<ProposalInfo, ClientError>) -
 
 /// `tally policy veto VERSION`
 pub async fn veto(profile: &ProfileArg, version: u64, note: &str) -> anyhow::Result<CommandOutput> {
-    let (client, store) = (profile.client()?, IntentStore::for_profile(profile.path()?));
+    let client = profile.client()?;
+    let store = IntentStore::for_profile(profile.path()?);
     let history = client.policy_history().await?;
     let proposal = history.into_iter().find(|p| p.name.version == version);
     let proposal = proposal.ok_or_else(|| bundle_not_found(&client, version))?;
@@ -271,7 +272,8 @@ fn not_final(version: u64, refused: &Refused) -> CommandOutput {
 fn bundle_not_found(client: &Client, version: u64) -> ClientError {
     let metadata = std::iter::once(("version".to_owned(), version.to_string())).collect();
     let endpoint = client.endpoints().next().unwrap_or_default().to_owned();
-    let (reason, code) = (Reason::BundleNotFound, Code::NotFound);
+    let reason = Reason::BundleNotFound;
+    let code = Code::NotFound;
     ClientError::Refused(Box::new(Refused { endpoint, reason, code, metadata, retry_after: None }))
 }
 

@@ -91,7 +91,8 @@ pub(super) fn propose_command(first: &Path, second: &Path) -> String {
 pub async fn propose(profile: &ProfileArg, first: &Path, second: &Path) -> anyhow::Result<CommandOutput> {
     let predecessor = read::load(first)?.bundle;
     read::signed(second)?.verify(Trust::SuccessorOf(&predecessor), clock::now()).map_err(|error| {
-        let (first, second) = (shell_quote(first), shell_quote(second));
+        let first = shell_quote(first);
+        let second = shell_quote(second);
         UsageError(format!(
             "nothing was proposed, because nodes would refuse {second} after {first}: {error}. Name the restrictive \
              bundle first. You can also propose it alone now, and the other one later"

@@ -75,7 +75,8 @@ pub async fn run(dir: &Path, against: Option<&Path>) -> anyhow::Result<CommandOu
     }
     for rule in draft.full_rules().iter().filter(|rule| rule.effect == Effect::Permit) {
         let Some(old) = &old else { break };
-        let (new, before) = (permit_with_forbids(&draft, rule)?, no_stricter_rules(old, rule, None)?);
+        let new = permit_with_forbids(&draft, rule)?;
+        let before = no_stricter_rules(old, rule, None)?;
         if let Some(example) = prover.permits_more(&new, &before).await? {
             findings.push(Finding { kind: "permits more", rule: rule.id.clone(), example: Some(example) });
         }
@@ -95,7 +96,8 @@ struct Finding {
 async fn is_redundant(prover: &mut Prover, bundle: &Bundle, rule: &Rule) -> anyhow::Result<bool> {
     let example = match rule.effect {
         Effect::Permit => {
-            let (with, without) = (permit_with_forbids(bundle, rule)?, no_stricter_rules(bundle, rule, Some(rule))?);
+            let with = permit_with_forbids(bundle, rule)?;
+            let without = no_stricter_rules(bundle, rule, Some(rule))?;
             prover.permits_more(&with, &without).await?
         }
         Effect::Forbid => {

@@ -57,7 +57,8 @@ impl Renew {
             Ok(fetched) => fetched,
             Err(no_majority) => return Ok(no_majority),
         };
-        let (active, version) = (read::from_bytes(&fetched.signed, "the active bundle")?, fetched.next_version);
+        let active = read::from_bytes(&fetched.signed, "the active bundle")?;
+        let version = fetched.next_version;
         let file = self.file.clone().unwrap_or_else(|| format!("renewal-{version}.bundle").into());
         // A forgotten file may have little of its validity period left.
         ensure!(
@@ -72,7 +73,8 @@ impl Renew {
         if let Some(unfinished_vote) = self.check_pending(client, &signed, start).await? {
             return Ok(unfinished_vote);
         }
-        let (admins, mut notes) = (active.bundle.admins(), notes(&active.bundle, &signed));
+        let admins = active.bundle.admins();
+        let mut notes = notes(&active.bundle, &signed);
         if is_new && self.file.is_some() {
             let text = "did not exist, so this starts a NEW renewal; to sign another admin's, check the file name";
             notes.push(field("note", format!("{} {text}", file.display())));
@@ -97,7 +99,8 @@ impl Renew {
             let details = CommandOutput::success(notes.join("\n"), header);
             return live::propose_signed(client, &signed, |output, _| output.with_part("renewal", details)).await;
         }
-        let (quoted, flag) = (shell_quote(&file), if self.supersede { " --supersede" } else { "" });
+        let quoted = shell_quote(&file);
+        let flag = if self.supersede { " --supersede" } else { "" };
         let step = NextStep::new(Actor::AnotherAdmin, "get this file and sign it; the last signature proposes it")
             .command(format!("tally policy renew {quoted} --key ADMIN_KEY{flag}"));
         let written = CommandOutput::success(format!("NOT RENEWED YET: wrote {quoted}"), json!(file.to_string_lossy()));
@@ -121,7 +124,8 @@ impl Renew {
 
     /// Reads another admin's file. An admin who means to renew must never sign a policy change by mistake.
     fn open(&self, file: &Path, active: &LoadedBundle) -> anyhow::Result<SignedBundle> {
-        let (signed, name) = (read::signed(file)?, file.display());
+        let signed = read::signed(file)?;
+        let name = file.display();
         let header = signed.header();
         // Reporting success would hide from a monthly script that it has renewed nothing.
         ensure!(signed.digest() != active.bundle.digest(), "{name} is already active; to renew again, name a new file");

@@ -137,7 +137,8 @@ impl Sign {
         };
         let signed = read::signed(out)?;
         if signed.files()? != *files || signed.header().previous != previous.map(Bundle::digest) {
-            let (out, dir) = (out.display(), self.dir.display());
+            let out = out.display();
+            let dir = self.dir.display();
             bail!(
                 "{out} does not match the files in {dir} and the given previous bundle; choose another --out file, \
                  or, to add your signature to it, pass the directory and --previous bundle that it was created from, \
@@ -173,7 +174,9 @@ pub(super) fn add_signature(
     signed.sign(key);
     if signed.signers(admins).is_err() {
         let names: Vec<_> = admins.names().into_iter().collect();
-        let (path, key, names) = (path.display(), key.verifying_key(), names.join(", "));
+        let path = path.display();
+        let key = key.verifying_key();
+        let names = names.join(", ");
         return Err(UsageError(format!(
             "{path} holds the private key for {key}, which belongs to none of the admins: {names}"
         ))
@@ -200,7 +203,8 @@ pub(super) fn render(
     admins: &Admins,
     changes: Option<(Vec<String>, Value)>,
 ) -> anyhow::Result<CommandOutput> {
-    let (header, digest) = (signed.header(), signed.digest().to_string());
+    let header = signed.header();
+    let digest = signed.digest().to_string();
     let names: Vec<_> = signed.signers(admins)?.into_iter().collect();
     let needed = admins.needed();
     let mut lines = vec![format!("bundle {digest}"), field("version", header.version)];

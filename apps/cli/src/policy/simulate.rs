@@ -123,7 +123,8 @@ pub async fn replay(profile: &ProfileArg, draft: &Path, since: &str) -> anyhow::
 
 fn change_lines(c: &ReplayedChange) -> Vec<String> {
     let rule = |rule: &str| if rule.is_empty() { String::new() } else { format!(" ({rule})") };
-    let (was, now) = (rule(&c.was_rule), rule(&c.now_rule));
+    let was = rule(&c.was_rule);
+    let now = rule(&c.now_rule);
     let summary = c.summary.lines().map(str::trim).collect::<Vec<_>>().join("; ");
     let mut lines = vec![format!("{} {} {}{was} -> {}{now}: {summary}", utc(c.time), c.request, c.was, c.now)];
     lines.extend(c.limits.iter().map(|limit| field("limit", charge_text(limit, UsageTime::Past(c.time)))));

@@ -42,7 +42,9 @@ impl Prune {
                  which of its backup files may be destroyed"
             )
         })?;
-        let (mut to_destroy, mut retained, mut lines) = (Vec::new(), Vec::new(), Vec::new());
+        let mut to_destroy = Vec::new();
+        let mut retained = Vec::new();
+        let mut lines = Vec::new();
         for backup_dir in self.media.iter().map(|dir| BackupDir::at(dir)) {
             let dir_listing = backup_dir.list()?;
             let has_node_backup = dir_listing
@@ -54,10 +56,8 @@ impl Prune {
                 "{} has no backup of {node}: pass that node's backup directory",
                 backup_dir.dir().display()
             );
-            let (hsm_backups, has_recovery_key_file) = (
-                HsmBackups::read(&backup_dir, &backups)?,
-                backups.recovery_key.is_some_and(|id| backup_dir.recovery_key(id).is_ok()),
-            );
+            let hsm_backups = HsmBackups::read(&backup_dir, &backups)?;
+            let has_recovery_key_file = backups.recovery_key.is_some_and(|id| backup_dir.recovery_key(id).is_ok());
             for old in backups.old.iter().filter(|old| dir_listing.contains_key(&old.file)) {
                 let path = backup_dir.dir().join(&old.file).display().to_string();
                 if let Some(why) = &old.keep {

@@ -139,7 +139,9 @@ impl List {
 
     pub async fn run(self, client: &Client, out: Printer) -> anyhow::Result<CommandOutput> {
         let limit = usize::try_from(self.limit).unwrap_or(usize::MAX);
-        let (mut requests, mut page, mut complete_since) = (Vec::new(), None, None);
+        let mut requests = Vec::new();
+        let mut page = None;
+        let mut complete_since = None;
         while requests.len() < limit {
             let Page { found, next, complete_since: since } = self.page(client, out, page.as_deref()).await?;
             complete_since = complete_since.max(since);
@@ -220,7 +222,8 @@ pub(super) fn reported_outcome<'a>(
     request: &RequestInfo,
     details: &'a RequestDetails,
 ) -> Option<(&'a str, Option<&'a str>)> {
-    let (state, transaction) = (details.state.as_str(), details.transaction.as_str());
+    let state = details.state.as_str();
+    let transaction = details.transaction.as_str();
     (request.action == Action::Sign.as_str() && matches!(state, "sent" | "final" | "unpaid"))
         .then(|| (state, Some(transaction).filter(|id| !id.is_empty())))
 }

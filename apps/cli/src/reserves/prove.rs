@@ -63,7 +63,8 @@ impl Prove {
         let outcome = run.sign_all(&addresses.all, out).await;
         let proofs: Vec<_> =
             addresses.all.iter().filter_map(|(_, address)| run.journal.proof(address)).cloned().collect();
-        let (signed, total) = (proofs.len(), addresses.all.len());
+        let signed = proofs.len();
+        let total = addresses.all.len();
         if signed < total {
             run.journal.close(false);
             let state = format!("{signed} of {total} addresses are signed; run the same command again to continue");
@@ -111,7 +112,8 @@ impl Run<'_> {
 
     /// Returns the addresses whose requests of an earlier run have expired without their approvals.
     async fn sign_batch<'a>(&mut self, batch: &[&'a Address], done: &AtomicU64) -> anyhow::Result<Vec<&'a Address>> {
-        let (mut intents, mut is_resent) = (Vec::new(), Vec::new());
+        let mut intents = Vec::new();
+        let mut is_resent = Vec::new();
         for (path, address) in batch {
             let params = self.params(path, address)?;
             let stored = self.journal.pending(address, self.client.profile());
@@ -119,7 +121,9 @@ impl Run<'_> {
             is_resent.push(stored.is_some());
             intents.push(stored.map_or_else(|| self.client.sign_intent(params), Ok)?);
         }
-        let (client, mut expired, mut failure) = (self.client, Vec::new(), None);
+        let client = self.client;
+        let mut expired = Vec::new();
+        let mut failure = None;
         let on_outcome = |index: usize, outcome: Result<Signed, ClientError>| {
             let (Some(address), Some(intent)) = (batch.get(index), intents.get(index)) else { return };
             let is_expired = outcome.as_ref().is_err_and(|e| e.refused().is_some_and(|r| r.reason == Reason::Expired));
@@ -137,7 +141,9 @@ impl Run<'_> {
     }
 
     fn params(&self, path: &DerivationPath, address: &str) -> anyhow::Result<RequestParams> {
-        let (key, content, chain) = (self.args.key.clone(), self.challenge.content(address), self.challenge.chain());
+        let key = self.args.key.clone();
+        let content = self.challenge.content(address);
+        let chain = self.challenge.chain();
         let network = || Network::of_chain(&chain.caip2()).context("this program cannot sign for the network");
         let params = match self.challenge.format(address).context("the address is invalid")? {
             Format::Eip712 => RequestParams::sign_typed_data(key, &chain.caip2(), content),

@@ -54,7 +54,8 @@ pub struct Addresses {
 impl Range {
     /// Derives the addresses. Fails if the key could not spend from them.
     pub fn addresses(&self, key: &KeyInfo) -> anyhow::Result<Addresses> {
-        let (name, wallet) = (&key.name, wallet(key, &self.path)?);
+        let name = &key.name;
+        let wallet = wallet(key, &self.path)?;
         let usage = |why: String| UsageError(format!("key {name} {why}"));
         ensure!(key.purpose == Purpose::Transaction, usage("does not have the purpose `transaction`".into()));
         ensure!(wallet.chain_code.is_some() || self.count.is_none(), usage("has one address; omit --count".into()));

@@ -123,13 +123,15 @@ impl Setup {
 
 impl Init {
     async fn run(&self) -> anyhow::Result<CommandOutput> {
-        let (dir, recovery_key) = (&self.machine.dir, self.recovery.read_key()?);
+        let dir = &self.machine.dir;
+        let recovery_key = self.recovery.read_key()?;
         super::must_be_unused(dir, &[TLS_KEY, "node.csr"])?;
         let mut files: Vec<_> = recovery_key.iter().map(|key| (RECOVERY_KEY, key.to_pem())).collect();
         let (serial, verdict) = match &self.serial {
             Some(serial) => (serial.clone(), "not tested, because --serial was given".into()),
             None => {
-                let (module, pin_file) = (self.module.clone(), self.pin_file.clone());
+                let module = self.module.clone();
+                let pin_file = self.pin_file.clone();
                 let hsm = doctor::require_usable(module, self.token.clone(), pin_file, &self.env).await?;
                 files.extend(self.token_profile.is_none().then_some((CAPABILITY_FILE, hsm.capability)));
                 (hsm.serial, hsm.verdict)
@@ -160,7 +162,8 @@ impl Init {
     }
 
     fn enrolment_steps(&self) -> Vec<NextStep> {
-        let (name, file) = (&self.name, shell_quote(&self.machine.dir.join(ENROLMENT_FILE)));
+        let name = &self.name;
+        let file = shell_quote(&self.machine.dir.join(ENROLMENT_FILE));
         if !self.replace {
             let action = "confirm both keys with the operator, and write the first bundle; for an existing cluster, \
                  use `tally policy nodes` instead";
@@ -180,11 +183,13 @@ impl Init {
     }
 
     fn config(&self, serial: &str) -> anyhow::Result<String> {
-        let (Self { cluster, name, .. }, Address { host, port }) = (self, &self.machine.address);
+        let Self { cluster, name, .. } = self;
+        let Address { host, port } = &self.machine.address;
         let default_ip = if host == "localhost" { Ipv4Addr::LOCALHOST } else { Ipv4Addr::UNSPECIFIED };
         let listen = self.listen.unwrap_or(SocketAddr::new(host.parse().unwrap_or(default_ip.into()), *port));
         let data_dir = self.data_dir.as_deref().map_or(Ok("data".into()), absolute)?;
-        let (module, pin_file) = (absolute(&self.module)?, absolute(&self.pin_file)?);
+        let module = absolute(&self.module)?;
+        let pin_file = absolute(&self.pin_file)?;
         let [label, serial] = [self.token.as_str(), serial].map(toml::Value::from);
         let mut text = format!(
             "cluster = \"{cluster}\"\nname = \"{name}\"\nlisten = \"{listen}\"\ndata_dir = {data_dir}\n\n\

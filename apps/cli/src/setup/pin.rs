@@ -48,7 +48,8 @@ impl Pin {
 
     /// Verifies the bundle, and adds it to the configuration unless it is already there.
     pub fn pin(&self) -> anyhow::Result<(CommandOutput, Pinned)> {
-        let (file, bundle_path) = (self.dir.join(CONFIG), self.bundle.display());
+        let file = self.dir.join(CONFIG);
+        let bundle_path = self.bundle.display();
         let config: NodeToml = read_settings(&file)?;
         let signed = read::load(&self.bundle)?.signed;
         let signed = signed.ok_or_else(|| {
@@ -79,7 +80,9 @@ impl Pin {
                 disk::replace(&file, format!("{text}\n[policy]\npinned = \"{pinned}\"\nbundle = \"{BUNDLE}\"\n"))?;
             }
         }
-        let (name, version, is_new_cluster) = (config.name, bundle.version(), bundle.roster().earlier.is_empty());
+        let name = config.name;
+        let version = bundle.version();
+        let is_new_cluster = bundle.roster().earlier.is_empty();
         let backups = config.recovery.and_then(|section| BackupDir::at(&self.dir.join(section.backup_dir)).list().ok());
         let has_backups = !is_new_cluster && backups.is_some_and(|files| !files.is_empty());
         let text = format!("{name} will start with bundle version {version}, {pinned}");

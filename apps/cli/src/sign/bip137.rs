@@ -58,7 +58,8 @@ impl VerifyMessage {
     pub fn run(self) -> anyhow::Result<CommandOutput> {
         let signature = BASE64_STANDARD.decode(self.signature.trim());
         let signature = signature.map_err(|_| UsageError("the signature is not Base64".into()))?;
-        let (address, message) = (self.address.trim(), input::read(&self.file)?);
+        let address = self.address.trim();
+        let message = input::read(&self.file)?;
         if let Err(error) = bip137::verify(address, &message, &signature) {
             let mut reasons = super::invisible_byte_notes(PayloadKind::Bip137Message, &message);
             reasons.retain(|_| error == bip137::BadSignature::Mismatch);

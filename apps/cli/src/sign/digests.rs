@@ -74,7 +74,9 @@ mod tests {
 
     #[test]
     fn digest_list_is_read_in_common_file_formats() {
-        let (a, b, root) = ("ab".repeat(32), "cd".repeat(32), "ef".repeat(32));
+        let a = "ab".repeat(32);
+        let b = "cd".repeat(32);
+        let root = "ef".repeat(32);
         let wanted = Ok(vec![
             RawDigest { digest: Digest([0xab; 32]), path: input::path("m/0/7").unwrap(), merkle_root: None },
             RawDigest { merkle_root: Some(Digest([0xef; 32])), ..parse_digest(&b).unwrap() },

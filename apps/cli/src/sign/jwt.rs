@@ -49,7 +49,8 @@ impl JwtOptions {
                  ecdsa-p256 --purpose jwt`"
             ))
         })?;
-        let (lifetime, earlier) = (self.lifetime.unwrap_or(DEFAULT_LIFETIME_MS) / 1_000, store.find(client, request)?);
+        let lifetime = self.lifetime.unwrap_or(DEFAULT_LIFETIME_MS) / 1_000;
+        let earlier = store.find(client, request)?;
         Ok(Some(UnsignedJwt::for_request(&public_key, &claims, lifetime, client.profile(), request, earlier.as_ref())?))
     }
 }

@@ -155,7 +155,9 @@ impl WalletOptions {
             WalletFormat::BitcoinMessage => RequestParams::sign_bitcoin_message(key, sdk_network(network), bytes),
             WalletFormat::SolanaMessage => RequestParams::sign_solana_message(key, sdk_network(network), bytes),
             WalletFormat::SolanaTransaction => {
-                let (signers, payees, mints) = (self.signer.clone(), self.payee.clone(), self.mint.clone());
+                let signers = self.signer.clone();
+                let payees = self.payee.clone();
+                let mints = self.mint.clone();
                 let content = SolanaTransaction { transaction: bytes, signers, payees, mints };
                 let params = RequestParams::sign_solana(key, sdk_network(network), &content);
                 let expires = solana::expires(&content.to_bytes());

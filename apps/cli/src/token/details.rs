@@ -97,7 +97,8 @@ fn parse(text: &str) -> Result<(Option<Zeroizing<String>>, CardDetails), UsageEr
     }
     let members: Members =
         serde_json::from_str(text).map_err(|e| invalid(format!(", line {}, column {}", e.line(), e.column())))?;
-    let (number, mut details) = (members.number.map(Zeroizing::new), CardDetails::new());
+    let number = members.number.map(Zeroizing::new);
+    let mut details = CardDetails::new();
     details.expiry = members.expiry;
     details.holder = members.holder.map(Zeroizing::new);
     details.transaction_id = members.transaction_id.map(Zeroizing::new);

@@ -76,7 +76,8 @@ impl Export {
             .await
             .context("the export stopped, and no file was written; start a new one without --request-id")?;
         publish(file, out)?;
-        let (id, by) = (prepared.intent.request_id(), stream.by());
+        let id = prepared.intent.request_id();
+        let by = stream.by();
         let mut lines = vec![
             format!("PERMITTED by rule {}", by.rule),
             field("request", id),

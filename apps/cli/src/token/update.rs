@@ -35,7 +35,8 @@ pub struct Update {
 impl Update {
     /// Runs the command.
     pub async fn run(self, client: &Client, store: &IntentStore) -> anyhow::Result<CommandOutput> {
-        let (Common { domain, note, .. }, details) = (self.common, self.details.read_changes()?);
+        let Common { domain, note, .. } = self.common;
+        let details = self.details.read_changes()?;
         let revision = match self.revision {
             Some(revision) => revision,
             None => {

@@ -103,7 +103,8 @@ pub fn kek(k: &KekInfo) -> CommandOutput {
 pub fn list(keks: &[KekInfo]) -> CommandOutput {
     let line = |k: &KekInfo| {
         let newest = k.versions.last().map(|v| format!("version {} {}", v.number, v.state));
-        let (name, home) = (k.name.as_str(), k.home.as_str());
+        let name = k.name.as_str();
+        let home = k.home.as_str();
         format!("{name:<16} HSM of {home:<12} {:<8} {}", k.state, newest.unwrap_or_default()).trim_end().to_owned()
     };
     let lines: Vec<_> = keks.iter().map(line).collect();

@@ -21,8 +21,10 @@ fn invalid_logs_exit_with_code_1_and_a_finding() {
 
 /// Writes the log of a node that has never started: no entries, and a checkpoint signed by its identity key.
 fn empty_log(world: &TestEnv, i: u8) {
-    let (cluster, node) = (ClusterId::parse("dev").unwrap(), NodeName::parse(&format!("node-{i}")).unwrap());
-    let (key, origin) = (SigningKey::ed25519(&[i; 32]), checkpoint::origin(&cluster, &node));
+    let cluster = ClusterId::parse("dev").unwrap();
+    let node = NodeName::parse(&format!("node-{i}")).unwrap();
+    let key = SigningKey::ed25519(&[i; 32]);
+    let origin = checkpoint::origin(&cluster, &node);
     let end = Checkpoint::from_frontier(&cluster, &node, &Frontier::new());
     let note = end.with_signature(&origin, &key.verifying_key(), &key.sign(&end.unsigned_note()));
     let dir = world.path("logs").join(node.as_str());

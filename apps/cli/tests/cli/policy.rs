@@ -201,7 +201,8 @@ fn draft_of_signed_example(world: &TestEnv) {
 fn sign_after_refusal(world: &TestEnv, options: &[&str], finding: &str) -> serde_json::Value {
     let command = ["policy", "sign", "p", "--previous", "1.bundle", "--key", "erin", "--out", "2.bundle"];
     let sign = |more: &[&str]| world.tally(&[&command, options, more].concat());
-    let (refused, dry) = (sign(&[]), sign(&["--dry-run"]));
+    let refused = sign(&[]);
+    let dry = sign(&["--dry-run"]);
     assert!(refused.code == 1 && refused.stderr.contains(finding), "{}{}", refused.stdout, refused.stderr);
     assert!(dry.code == 0 && dry.stdout.contains(finding), "{}", dry.stdout);
     assert!(!world.path("2.bundle").exists());
@@ -254,7 +255,8 @@ fn the_native_engine_cannot_be_left(world: &TestEnv) {
     assert_eq!(engine(), "legacy");
     let signed = world.tally(&["policy", "sign", "p", "--previous", "1.bundle", "--key", "erin", "--out", "back"]);
     assert!(signed.code == 1 && !world.path("back").exists(), "{}", signed.stdout);
-    let (checked, diff) = (world.tally(&["policy", "check", "p"]), world.tally(&["policy", "diff", "1.bundle", "p"]));
+    let checked = world.tally(&["policy", "check", "p"]);
+    let diff = world.tally(&["policy", "diff", "1.bundle", "p"]);
     for text in [signed.stderr, checked.stdout, diff.stdout] {
         assert!(text.contains("`ecdsa_engine = \"native\"`"), "{text}");
     }

@@ -21,7 +21,8 @@ fn assert_refused(world: &TestEnv, key_file: &[u8], why: &str) {
 
 #[test]
 fn recipient_is_the_usable_rsa_encryption_subkey() {
-    let (world, keyring) = (TestEnv::new(Stub::Exits), Keyring::with_secret_key());
+    let world = TestEnv::new(Stub::Exits);
+    let keyring = Keyring::with_secret_key();
     let public_key = || keyring.output(&["--export", PRIMARY], b"");
     let table = recipient(&world, &public_key()).json();
     assert_eq!((&table["primary_fingerprint"], &table["fingerprint"]), (&PRIMARY.into(), &SUBKEY.into()));

@@ -143,7 +143,8 @@ fn corporate_chain_in_windows_format_is_installed_and_the_old_ca_is_retained() {
     let chain = |params: &CertificateParams| params.signed_by(&key, &issuing).unwrap().pem() + &issuing.pem();
     world.put("root.cer", root.der());
 
-    let (mut ended, mut web) = (params.clone(), params.clone());
+    let mut ended = params.clone();
+    let mut web = params.clone();
     ended.not_after = rcgen::date_time_ymd(2001, 1, 1);
     web.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth];
     for (bad, phrase) in [(ended, "expired"), (web, "client authentication")] {
@@ -164,8 +165,9 @@ fn enrolment_file_can_add_only_its_own_keys() {
     world.run_ok(&format!("{ENROL} --dry-run"));
     assert!(!world.path("p").exists());
     world.run_ok(ENROL);
-    let (roster, client, node) =
-        (world.text("p/roster.toml"), world.text("ops/card.toml"), world.text("node-1/card.toml"));
+    let roster = world.text("p/roster.toml");
+    let client = world.text("ops/card.toml");
+    let node = world.text("node-1/card.toml");
     let admin = format!("[[admin]]\nname = \"eve\"\nkeys = [\"{}\"]\n", world.text("alice.key.pub").trim());
     for (enrolment, phrase) in [
         (format!("{client}groups = [\"operators\"]\n"), "only the admins"),

@@ -214,8 +214,10 @@ pub async fn sign(
 ) -> ApiResult<SignedDraft> {
     let _signing_guard = SIGNING.lock().await;
     let (signed, review, is_complete) = blocking::run(|| -> ApiResult<_> {
-        let (active, mut signed) = (&user.bundle, SignedBundle::from_bytes(&file.0)?);
-        let (saved_drafts, digest) = (files::all(active), signed.digest());
+        let active = &user.bundle;
+        let mut signed = SignedBundle::from_bytes(&file.0)?;
+        let saved_drafts = files::all(active);
+        let digest = signed.digest();
         for signature in
             saved_drafts.iter().filter(|other| other.digest == digest).flat_map(|other| other.signed.signatures())
         {
@@ -251,7 +253,8 @@ pub async fn sign(
 fn add_signature(signed: &mut SignedBundle, user: &ConsoleUser, credential: &PasskeyResponse) -> Result<(), ApiError> {
     let enrolled =
         Some(credential.own_passkey(user)?).filter(|enrolled| enrolled.admin).ok_or(ApiError::UnknownPasskey)?;
-    let (key_id, digest) = (enrolled.passkey.to_string(), signed.digest());
+    let key_id = enrolled.passkey.to_string();
+    let digest = signed.digest();
     let before = signed.signatures().iter().find(|own| own.key_id == key_id);
     let before = before.and_then(|own| PasskeySignature::decode(own.signature.as_slice()).ok()).unwrap_or_default();
     let mut by_console = std::collections::BTreeMap::new();

@@ -70,7 +70,8 @@ impl Site {
     }
 
     fn session_cookie(&self, node: &NodeName, token: &str) -> String {
-        let (prefix, secure) = (self.cookie_prefix(node), if self.is_secure() { "; Secure" } else { "" });
+        let prefix = self.cookie_prefix(node);
+        let secure = if self.is_secure() { "; Secure" } else { "" };
         format!("{prefix}{token}; Path=/; HttpOnly; SameSite=Strict; Max-Age={}{secure}", SESSION_MS / 1_000)
     }
 }

@@ -75,7 +75,8 @@ impl Inbox {
             };
             self.standings.lock().insert(name.clone(), standing);
         }
-        let (standings, name) = (self.standings.lock(), user.user_name.to_string());
+        let standings = self.standings.lock();
+        let name = user.user_name.to_string();
         let mut asked = Asked::default();
         for OpenRequest { name: request, .. } in open {
             match standings.get(&request).filter(|standing| standing.asked.contains(&name)) {

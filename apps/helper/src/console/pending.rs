@@ -139,7 +139,8 @@ pub struct Decided {
 /// others, each by earliest expiry.
 pub async fn list(console: &Console, user: &ConsoleUser, Page { offset, limit }: Page) -> ApiResult<Waiting> {
     let Asked { mine, others } = console.inbox.asked(&console.node, user).await?;
-    let (mine_count, others_count) = (mine.len(), others.len());
+    let mine_count = mine.len();
+    let others_count = others.len();
     let mut names = Vec::new();
     let mut requests = Vec::new();
     let mut long_text_budget = LONG_TEXTS_MAX_BYTES;
@@ -184,8 +185,8 @@ pub async fn get(console: &Console, user: &ConsoleUser, request: RequestRef) -> 
     let name = request.parse()?;
     let pending = fetch(console, user, &name).await?;
     let may_decide = pending.as_ref().is_some_and(|pending| is_approver(pending, user));
-    let (scope, bundle) =
-        (if may_decide { Scope::All } else { Scope::ConsoleUser(user.access.clone()) }, user.bundle.clone());
+    let scope = if may_decide { Scope::All } else { Scope::ConsoleUser(user.access.clone()) };
+    let bundle = user.bundle.clone();
     let lookup = search::query(&console.search, move |index, _| {
         let entry = index.find(&scope, &name.tenant, RequestId(name.id), PAYMENTS_SHOWN)?;
         entry

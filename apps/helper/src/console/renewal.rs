@@ -45,7 +45,8 @@ pub async fn prepare(console: &Console, user: &ConsoleUser, Params { start }: Pa
         }
         let signed = find_or_pack(console, active, start)?;
         check_start(active, &signed, now()).map_err(ApiError::invalid_parameter)?;
-        let (header, validity) = (signed.header(), signed.header().validity.ok_or(Reason::Bug)?);
+        let header = signed.header();
+        let validity = signed.header().validity.ok_or(Reason::Bug)?;
         Ok(Renewal::ToSign {
             file: to_base64(&signed.to_bytes()),
             version: header.version,

@@ -139,7 +139,8 @@ impl Sessions {
         if enrolled.passkey.check(signed.as_bytes(), &assertion).map_err(ApiError::Passkey)? != node {
             return Err(ApiError::Passkey(BadAssertion::Origin));
         }
-        let (user_name, mut state) = (enrolled.user.clone(), self.state());
+        let user_name = enrolled.user.clone();
+        let mut state = self.state();
         state.used_challenges.retain(|_, (_, issued_at)| at < issued_at.plus(CHALLENGE_MS));
         if state.used_challenges.values().filter(|(used_by, _)| *used_by == user_name).count() >= LOGINS_MAX {
             return Err(Reason::Overloaded.into());
@@ -166,12 +167,14 @@ impl Sessions {
 
     /// Returns the user of a session token, if the session is live and its passkey is still in the bundle.
     pub fn user(&self, token: &str, bundle: Arc<Bundle>, at: UnixMillis, is_active: bool) -> Option<ConsoleUser> {
-        let (id, mut state) = (Digest::of(token.as_bytes()), self.state());
+        let id = Digest::of(token.as_bytes());
+        let mut state = self.state();
         let session = state.by_token_hash.get_mut(&id).filter(|session| session.is_live(at))?;
         let mut user_passkeys = bundle.console()?.passkeys.iter().filter(|enrolled| enrolled.user == session.user_name);
         user_passkeys.find(|enrolled| enrolled.passkey.key.fingerprint() == session.passkey)?;
         session.last_active = if is_active { at } else { session.last_active };
-        let (user_name, passkey) = (session.user_name.clone(), session.passkey);
+        let user_name = session.user_name.clone();
+        let passkey = session.passkey;
         Some(ConsoleUser { access: bundle.user_access(&user_name), user_name, bundle, session: id, passkey })
     }
 
@@ -275,7 +278,8 @@ mod tests {
 
     #[test]
     fn only_own_challenges_in_canonical_form_are_accepted() {
-        let (sessions, at) = (Sessions::new(), UnixMillis(7));
+        let sessions = Sessions::new();
+        let at = UnixMillis(7);
         let challenge = sessions.challenge(at);
         assert_eq!(sessions.issued_at(&challenge), Some(at));
         let (body, mac) = challenge.rsplit_once('.').unwrap();

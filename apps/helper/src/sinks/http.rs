@@ -119,7 +119,8 @@ impl HttpSink {
     /// The proxy gets the host name, because its rules list names. The node still checks the addresses that it can
     /// resolve itself. Whichever server the proxy reaches gets a request only if it passes TLS verification.
     async fn connect_through(&self, proxy: &Proxy) -> anyhow::Result<TcpStream> {
-        let (host, port) = (self.host.as_str(), self.port);
+        let host = self.host.as_str();
+        let port = self.port;
         if let Ok(Ok(mut found)) = timeout(PROXIED_LOOKUP_TIMEOUT, lookup_host((host, port))).await {
             found.try_for_each(|address| self.address_filter.check(address.ip()))?;
         }

@@ -166,7 +166,8 @@ impl NatsConnection<'_> {
     }
 
     fn fault(&self, event: &CloudEvent, error: &PublishError) -> anyhow::Error {
-        let (subject, prefix) = (self.sink.nats_subject(event), &self.sink.subject);
+        let subject = self.sink.nats_subject(event);
+        let prefix = &self.sink.subject;
         match error.kind() {
             PublishErrorKind::StreamNotFound => {
                 anyhow!("no stream matches {subject}: create one with the subjects `{prefix}.>`")

@@ -185,7 +185,8 @@ mod tests {
     #[test]
     fn tenant_sees_only_its_own_buckets_of_a_per_key_limit() {
         let info = limit(&[("asset", "USDC")], &["key", "to"]);
-        let (theirs, own) = (by(&[("key", "hot"), ("to", "0x42")]), by(&[("key", "cold"), ("to", "0x42")]));
+        let theirs = by(&[("key", "hot"), ("to", "0x42")]);
+        let own = by(&[("key", "cold"), ("to", "0x42")]);
         let other_tenant = visibility("evilco", false, false);
         assert!(other_tenant.sees_limit(&info, owning_tenant) && other_tenant.sees_bucket(&info, &own, owning_tenant));
         assert!(!other_tenant.sees_bucket(&info, &theirs, owning_tenant));
@@ -196,7 +197,8 @@ mod tests {
 
     #[test]
     fn shared_limit_is_visible_to_auditors_and_to_a_sole_tenant() {
-        let (info, bucket) = (limit(&[("list", "vendors")], &["to"]), by(&[("to", "0x42")]));
+        let info = limit(&[("list", "vendors")], &["to"]);
+        let bucket = by(&[("to", "0x42")]);
         let shows = |visibility: Visibility| {
             (visibility.sees_limit(&info, owning_tenant), visibility.sees_bucket(&info, &bucket, owning_tenant))
         };

@@ -53,7 +53,8 @@ pub fn check_config(file: &Path) -> Vec<String> {
 /// Checks that the data directory exists and is writable, or that the node can create it at its start.
 fn check_data_dir(dir: &Path) -> anyhow::Result<()> {
     let existing = dir.ancestors().find(|dir| dir.exists()).unwrap_or(Path::new("/"));
-    let (path_name, existing_name) = (dir.display(), existing.display());
+    let path_name = dir.display();
+    let existing_name = existing.display();
     ensure!(
         existing.is_dir(),
         "cannot create `data_dir` {path_name}, because there is a file and no directory at {existing_name}: name \
@@ -194,7 +195,8 @@ fn check_rpc(config: &Config, rpc: &config::Rpc, bundle: Option<&Bundle>) -> any
     let key = json_rpc::intent_key(&rpc.intent_key).context("[rpc] `intent_key`")?;
     let may_have_newer_bundle = config.policy.is_some() && startup_bundle::has_run(config);
     let Some(bundle) = bundle.filter(|_| !may_have_newer_bundle) else { return Ok(()) };
-    let (client, path_name) = (&rpc.client, rpc.intent_key.display());
+    let client = &rpc.client;
+    let path_name = rpc.intent_key.display();
     let roster_client = bundle.roster().client(client).with_context(|| {
         format!(
             "[rpc] `client`: the roster has no client `{client}`: correct the name, or have it added to the \

@@ -73,7 +73,8 @@ pub async fn until_owner(
     while let Ok(Some(_)) = rustix::process::wait(rustix::process::WaitOptions::NOHANG) {}
     // A takeover is the worst time to find a fault in these files.
     processors::read_all(&config.processors)?;
-    let (tls, hsm) = (Tls::load(&config.tls)?, hsm::connect(config).context("cannot use the HSM")?);
+    let tls = Tls::load(&config.tls)?;
+    let hsm = hsm::connect(config).context("cannot use the HSM")?;
     let replica = tokio::select! {
         replica = open_replica(config, section, &*hsm) => replica?,
         () = &mut *stop => return Ok(None),
@@ -84,7 +85,8 @@ pub async fn until_owner(
         serde_json::to_vec(&own_listeners).context("cannot encode the listener addresses")?,
     );
     // Bind before polling PostgreSQL, because a replica that cannot listen must not become the owner.
-    let (grpc, direct) = (bind(config.listen).await?, bind_if(section.direct_listen).await?);
+    let grpc = bind(config.listen).await?;
+    let direct = bind_if(section.direct_listen).await?;
     let rpc = bind_if(config.rpc.as_ref().map(|rpc| rpc.listen)).await?;
     let helper = Helper::new(Role::Relay, config);
     let listen = |port, address| helper.listen(port, address).with_context(|| format!("cannot listen on {address}"));
@@ -137,7 +139,8 @@ async fn announce_owner(helper: Arc<Helper>, mut owner: watch::Receiver<Owner>) 
 /// Opens the replica, retrying while the database is unreachable, rejects the login or lacks its standby. A failover
 /// can cause each of these. Any other error aborts startup.
 async fn open_replica(config: &Config, section: &config::Store, hsm: &dyn Hsm) -> anyhow::Result<Arc<Replica>> {
-    let (file, mut last_error) = (store::open_file(config)?, String::new());
+    let file = store::open_file(config)?;
+    let mut last_error = String::new();
     loop {
         match store::replica(store::settings(config, section)?, file.clone(), hsm).await {
             Err(error) if error.downcast_ref::<ReplicaError>().is_some_and(ReplicaError::may_be_outage) => {
@@ -155,7 +158,8 @@ fn reload(config: &mut Config, replica: &Replica, tls: &Tls) -> anyhow::Result<(
     tls.reload(super::startup_bundle::find(config, &*replica.store)?.bundle.roster(), &config.name)?;
     let new = Config::load(&config.file)?;
     processors::read_all(&new.processors)?;
-    (config.sinks, config.processors) = (new.sinks, new.processors);
+    config.sinks = new.sinks;
+    config.processors = new.processors;
     Ok(())
 }
 

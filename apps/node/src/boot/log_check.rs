@@ -51,7 +51,8 @@ pub struct UnverifiedLog {
 /// # Errors
 /// An error message for the operator. The node must not start with a tampered log.
 pub fn verify_tail(store: &SqliteStore, config: &Config, identity: &VerifyingKey) -> anyhow::Result<UnverifiedLog> {
-    let (signed, marker) = (signed_frontier(store, config, identity)?, config.data_dir.join(TAMPER_MARKER));
+    let signed = signed_frontier(store, config, identity)?;
+    let marker = config.data_dir.join(TAMPER_MARKER);
     let (first, rest) = split(&signed, if marker.exists() { signed.size() } else { STARTUP_ENTRIES_MAX });
     verify_subtrees(store, first, signed.size())?;
     if marker.exists() {
@@ -78,7 +79,8 @@ pub fn verify_all(store: &SqliteStore, config: &Config, identity: &VerifyingKey)
 
 /// The frontier of the last checkpoint, once its signature and the extent of the stored log have been checked.
 fn signed_frontier(store: &SqliteStore, config: &Config, identity: &VerifyingKey) -> anyhow::Result<Frontier> {
-    let (size, origin) = (store.log_size()?, origin(&config.cluster, &config.name));
+    let size = store.log_size()?;
+    let origin = origin(&config.cluster, &config.name);
     let Some(row) = store.checkpoint()? else {
         // The first checkpoint follows the first start. Only a crash between the two leaves boot entries without a
         // checkpoint.

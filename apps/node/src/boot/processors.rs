@@ -21,7 +21,9 @@ pub fn read_all(tables: &[config::Processor]) -> anyhow::Result<Vec<Processor>> 
 /// An error message for the operator.
 pub fn read(table: &config::Processor) -> anyhow::Result<Processor> {
     let read = || {
-        let (ca, cert, key) = (table.ca.as_deref(), table.cert.as_deref(), table.key.as_deref());
+        let ca = table.ca.as_deref();
+        let cert = table.cert.as_deref();
+        let key = table.key.as_deref();
         let (tls, tls_key) = OutboundTls { ca, cert, key, ..OutboundTls::default() }.read(&read_pem)?;
         let settings = ProcessorSettings {
             name: table.name.clone(),

@@ -80,7 +80,9 @@ async fn reload_tls(node: &Node, tls: &Tls) -> anyhow::Result<()> {
     let new = blocking::run(|| tls.read_files())?;
     // The lock prevents a roster change meanwhile. The files are read first, so that they cannot block a policy change.
     let _lock = node.bundles.proposals().write_lock().await;
-    let (bundle, old_key, old_expiry) = (node.bundle(), tls.spki_sha256()?, tls.expiry().own);
+    let bundle = node.bundle();
+    let old_key = tls.spki_sha256()?;
+    let old_expiry = tls.expiry().own;
     tls.replace_with(&new, bundle.roster(), node.name())?;
     if tls.spki_sha256()? != old_key || tls.expiry().own != old_expiry {
         node.peers.replace_channels(Peers::dial(node.name(), bundle.roster(), tls)?, &BTreeSet::new());

@@ -86,7 +86,8 @@ pub async fn restore(
     let backup_dir = BackupDir::at(
         from.context("the configuration has no [recovery] section: name the backup directory with --restore-from")?,
     );
-    let (grant, names) = (tally_backup_dir::read_backup(grant)?, backup_dir.list()?);
+    let grant = tally_backup_dir::read_backup(grant)?;
+    let names = backup_dir.list()?;
     let Label { cluster, node: grant_node, .. } = &grant.label;
     ensure!(
         (cluster, grant_node) == (&config.cluster, &config.name),
@@ -101,7 +102,8 @@ pub async fn restore(
     let key = request_key(&node.config, &*node.hsm).await?;
     let grant =
         Grant::open(&grant, &key).context("the file is not a valid grant for this node's open restore request")?;
-    let (mut files, mut report) = (Vec::new(), RestoreReport::default());
+    let mut files = Vec::new();
+    let mut report = RestoreReport::default();
     for file in names.into_keys() {
         match backup_dir.read(&file) {
             Ok(backup) if backup.label.cluster == *cluster => files.push(StoredBackup::from_backup(file, &backup)),

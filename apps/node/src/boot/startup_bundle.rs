@@ -90,7 +90,8 @@ pub fn has_run(config: &Config) -> bool {
 /// # Errors
 /// An error message for the operator.
 pub fn own_roster_node<'a>(config: &Config, bundle: &'a Bundle) -> anyhow::Result<&'a RosterNode> {
-    let (roster, name) = (bundle.roster(), &config.name);
+    let roster = bundle.roster();
+    let name = &config.name;
     roster.node(name).with_context(|| {
         let names: Vec<_> = roster.nodes.iter().map(|node| node.name.as_str()).collect();
         format!(
@@ -106,7 +107,8 @@ pub fn own_roster_node<'a>(config: &Config, bundle: &'a Bundle) -> anyhow::Resul
 /// # Errors
 /// An error message for the operator.
 pub fn check_cluster(config: &Config, bundle: &Bundle) -> anyhow::Result<()> {
-    let (bundle_cluster, configured_cluster) = (&bundle.roster().cluster, &config.cluster);
+    let bundle_cluster = &bundle.roster().cluster;
+    let configured_cluster = &config.cluster;
     if bundle_cluster != configured_cluster {
         bail!(
             "the roster is for cluster `{bundle_cluster}`, the configuration for `{configured_cluster}`: correct \
@@ -152,7 +154,8 @@ fn load_active(store: &dyn Store) -> anyhow::Result<StartupBundle> {
 fn warn_if_unused(policy: &Policy, stored: &[BundleRow], active: Digest) {
     // The file may be gone by now.
     let Ok((signed, _)) = read_signed(policy) else { return };
-    let (path, found) = (policy.bundle.display(), signed.digest());
+    let path = policy.bundle.display();
+    let found = signed.digest();
     if stored.iter().all(|row| row.bundle.digest != found) {
         tracing::warn!(
             "{path} has bundle {found}, which is not used: bundle {active} is active, and only `tally policy propose` \

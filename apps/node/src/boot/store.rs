@@ -39,7 +39,8 @@ impl WritableStore {
         let Some(section) = &config.store else {
             return Ok(Self { store: open_file(config)?, ownership: None, hsm: None });
         };
-        let (store, hsm) = (open_file(config)?, hsm::connect(config).context("cannot use the HSM")?);
+        let store = open_file(config)?;
+        let hsm = hsm::connect(config).context("cannot use the HSM")?;
         let replica = replica(settings(config, section)?, store, &*hsm).await?;
         Ok(Self::for_owner(run_blocking(move || Follower::new(replica, Vec::new()).take_over()).await??, hsm))
     }
@@ -65,8 +66,8 @@ pub fn open_file(config: &Config) -> anyhow::Result<Arc<SqliteStore>> {
         first_start::check(config)?;
     }
     first_start::create_data_dir(config)?;
-    let (path, options) =
-        (config.data_dir.join("tally.db"), Options { replica: config.store.is_some(), ..Options::default() });
+    let path = config.data_dir.join("tally.db");
+    let options = Options { replica: config.store.is_some(), ..Options::default() };
     let store =
         SqliteStore::open_with(&path, &options).with_context(|| format!("cannot open the store {}", path.display()))?;
     first_start::finish(config)?;
@@ -87,7 +88,8 @@ fn database_tls(section: &config::Store) -> anyhow::Result<Option<rustls::Client
 
 /// Reads the files named in `[store]`. Opens no connection.
 pub fn settings(config: &Config, section: &config::Store) -> anyhow::Result<Settings> {
-    let (tls, files) = (database_tls(section)?, section.clone());
+    let tls = database_tls(section)?;
+    let files = section.clone();
     let reload_tls = move || database_tls(&files).ok().flatten();
     let durability = Durability {
         commit: section.synchronous_commit,

@@ -37,8 +37,10 @@ pub async fn move_store(config: &Config, to: Destination, dry_run: bool) -> anyh
     let section = config.store.as_ref().context(
         "the configuration has no [store] section: add one that names the database (docs/operate/replicas.md)",
     )?;
-    let (settings, hsm) = (store::settings(config, section)?, hsm::connect(config).context("cannot use the HSM")?);
-    let (check_config, identity) = (config.clone(), hsm.identity());
+    let settings = store::settings(config, section)?;
+    let hsm = hsm::connect(config).context("cannot use the HSM")?;
+    let check_config = config.clone();
+    let identity = hsm.identity();
     let check = move |copy: &SqliteStore| log_check::verify_all(copy, &check_config, &identity);
     let proof = match to {
         Destination::Postgres => {
@@ -48,7 +50,8 @@ pub async fn move_store(config: &Config, to: Destination, dry_run: bool) -> anyh
             if dry_run {
                 return Ok(MoveReport { to, dry_run, proof: None });
             }
-            let (store, key) = (store::open_file(config)?, store::new_journal_key(&settings, &*hsm).await?);
+            let store = store::open_file(config)?;
+            let key = store::new_journal_key(&settings, &*hsm).await?;
             tracing::info!("copying the store to the database and reading it back");
             Some(run_blocking(move || tally_store_replica::move_in(&Replica { settings, store, key }, check)).await??)
         }

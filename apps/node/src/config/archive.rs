@@ -163,7 +163,8 @@ impl Archive {
     pub fn read_recipients(&self, mode: Mode) -> anyhow::Result<Vec<RecoveryKey>> {
         let read = |path: &PathBuf| {
             let key = tally_backup_dir::read_key(path).context("[archive] `recipients`")?;
-            let (bits, needed) = (key.bits(), KeyBits::Production as usize);
+            let bits = key.bits();
+            let needed = KeyBits::Production as usize;
             ensure!(
                 mode == Mode::Development || bits >= needed,
                 "[archive] `recipients`: {} has {bits} bits, but production mode requires at least {needed}: generate \

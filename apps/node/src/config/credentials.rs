@@ -10,7 +10,9 @@ const TLS_KEY: &str = "tally.tls-key";
 
 pub(super) fn apply(config: &mut Config, directory: &Path) {
     if directory.join(PIN).exists() {
-        (config.hsm.pin_file, config.hsm.pin_fd, config.hsm.pin_credential) = (None, None, Some(PIN.into()));
+        config.hsm.pin_file = None;
+        config.hsm.pin_fd = None;
+        config.hsm.pin_credential = Some(PIN.into());
     }
     if directory.join(TLS_KEY).exists() {
         config.tls.key = directory.join(TLS_KEY);

@@ -26,7 +26,8 @@ impl Recovery {
     /// When the file is not a valid recovery key, or the key is too short for production.
     pub fn read_key(&self, mode: Mode) -> anyhow::Result<RecoveryKey> {
         let key = tally_backup_dir::read_key(&self.key).context("[recovery] `key`")?;
-        let (bits, needed) = (key.bits(), KeyBits::Production as usize);
+        let bits = key.bits();
+        let needed = KeyBits::Production as usize;
         ensure!(
             mode == Mode::Development || bits >= needed,
             "[recovery] `key` has {bits} bits, but production mode requires at least {needed}: generate a new key \

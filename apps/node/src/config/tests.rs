@@ -148,7 +148,8 @@ fn every_key_of_every_release_is_read_and_has_the_default_that_it_had() {
     let sections = "pin_fd = 7\n[store]\nengine = \"postgres\"\nurl_file = \"u\"\nadvertise = \"a:1\"\n\
                     [[sink]]\nname = \"s\"\nkind = \"slack\"\nurl_file = \"u\"\ntenants = [\"*\"]";
     let minimal = load("", sections).unwrap();
-    let (store, sink) = (minimal.store.unwrap(), &minimal.sinks[0]);
+    let store = minimal.store.unwrap();
+    let sink = &minimal.sinks[0];
     assert!(store.synchronous_standby && store.synchronous_commit == tally_store_replica::SynchronousCommit::On);
     assert!(!sink.details && !sink.only_direct_requests && sink.allow.is_empty() && sink.since.is_none());
 }
@@ -188,7 +189,8 @@ fn metrics_hosts_must_be_plain_host_names() {
 fn console_trial_keys_are_rejected_in_production_and_on_non_loopback_addresses() {
     let console =
         |mode: &str, section: &str| load(mode, &format!("pin_fd = 7\n[console]\n{section}")).err().unwrap_or_default();
-    let (development, trial) = ("mode = \"development\"", "listen = \"127.0.0.1:2\"\ntrial_keys = \"k\"");
+    let development = "mode = \"development\"";
+    let trial = "listen = \"127.0.0.1:2\"\ntrial_keys = \"k\"";
     assert_eq!(console(development, trial), "");
     assert!(console("", trial).contains("`trial_keys` lets anybody who opens the console approve"));
     let open = "listen = \"0.0.0.0:2\"\ncert = \"c\"\nkey = \"k\"";

@@ -17,7 +17,8 @@ use tally_tokenization::plaintext::contains_pan;
 /// # Errors
 /// `INTENT_SIGNATURE`, `REQUEST_NOT_FOUND`, `PARAMETER_RANGE`, `CLOCK_SKEW`, `CARD_IN_TEXT`, `STORAGE`.
 pub async fn record_outcome(Call { ctx, client, envelope }: Call) -> Result<(), Refusal> {
-    let (bundle, range_error) = (ctx.bundle(), |detail| Refusal::new(Reason::ParameterRange).with("detail", detail));
+    let bundle = ctx.bundle();
+    let range_error = |detail| Refusal::new(Reason::ParameterRange).with("detail", detail);
     Outcome::read_unverified(&envelope).ok_or_else(|| Refusal::malformed("outcome"))?;
     let outcome = Outcome::verify(&envelope, bundle.roster())
         .filter(|outcome| outcome.client == client)

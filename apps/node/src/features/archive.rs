@@ -79,7 +79,8 @@ impl ArchiveContext {
         self: &Arc<Self>,
         work: impl FnOnce(&Self, &Archive) -> anyhow::Result<T> + Send + 'static,
     ) -> anyhow::Result<T> {
-        let (ctx, archive) = (self.clone(), self.archive.get()?);
+        let ctx = self.clone();
+        let archive = self.archive.get()?;
         let (sender, receiver) = tokio::sync::oneshot::channel();
         let thread = std::thread::Builder::new().name("archive".into());
         thread.spawn(move || drop(sender.send(work(&ctx, &archive)))).context("cannot start a thread")?;
@@ -158,7 +159,8 @@ impl Archiver {
             setup::open(ctx).await?;
             if ctx.with_archive(setup::find_or_create).await? == setup::Found::Created {
                 ctx.status.lock().tail_end = 0;
-                (self.copier, self.probed_at) = (copy::Copier::default(), None);
+                self.copier = copy::Copier::default();
+                self.probed_at = None;
                 self.scrub.refill(ctx)?;
             }
             if self.probed_at.is_none() {

@@ -93,8 +93,8 @@ pub async fn with_backup_dir<T: Send + 'static>(
     ctx: &Arc<BackupContext>,
     work: impl FnOnce(&BackupContext, &BackupTarget) -> anyhow::Result<T> + Send + 'static,
 ) -> anyhow::Result<T> {
-    let (target, ctx) =
-        (ctx.backups.target().context("the node has no [recovery] section in its configuration")?.clone(), ctx.clone());
+    let target = ctx.backups.target().context("the node has no [recovery] section in its configuration")?.clone();
+    let ctx = ctx.clone();
     let done = async {
         let io_guard = ctx.backups.io_lock.clone().lock_owned().await;
         tokio::task::spawn_blocking(move || {
@@ -139,7 +139,8 @@ pub async fn share(ctx: &Arc<BackupContext>, record: &KeyRecord, share: &BareSha
 /// and lost or corrupt files.
 pub async fn maintain(ctx: Arc<BackupContext>) {
     let Some(target) = ctx.backups.target() else { return };
-    let (mut scanner, mut last_retry) = (scan::Scanner::default(), Instant::now());
+    let mut scanner = scan::Scanner::default();
+    let mut last_retry = Instant::now();
     loop {
         if scanner.run(&ctx, target).await {
             let retry = last_retry.elapsed() >= timings().backup_retry;

@@ -39,7 +39,9 @@ impl EventsContext {
         log: &Arc<LogContext>,
         sinks: Sinks,
     ) -> Arc<Self> {
-        let (pipeline, bundles, log) = (pipeline.clone(), bundles.clone(), log.clone());
+        let pipeline = pipeline.clone();
+        let bundles = bundles.clone();
+        let log = log.clone();
         Arc::new(Self { pipeline, bundles, log, sinks })
     }
 

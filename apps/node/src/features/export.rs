@@ -119,8 +119,10 @@ impl Work for OpenExport {
     ) -> Result<Export, Refusal> {
         running.record(cleared.open_batch(&ctx.boot, now())).await?;
         running.announce_if_approved(EXPORT_STARTED);
-        let (Self { domain, encryptor }, _guard) = (self, running.guard.clone());
-        let (hash, position) = (Sha256::new(), Position::Start);
+        let Self { domain, encryptor } = self;
+        let _guard = running.guard.clone();
+        let hash = Sha256::new();
+        let position = Position::Start;
         Ok(Export { cleared, domain, _guard, encryptor, hash, position, cards: 0, left_out: 0 })
     }
 }
@@ -165,7 +167,8 @@ impl Export {
         (self.position, self.left_out) = (page.next, self.left_out.saturating_add(page.left_out));
         let ciphertext = self.encryptor.take_ciphertext();
         self.hash.update(&ciphertext);
-        let (cards, left_out) = (self.cards, self.left_out);
+        let cards = self.cards;
+        let left_out = self.left_out;
         Ok(Some(v1::ExportCardsResponse { ciphertext, cards, left_out, ..v1::ExportCardsResponse::default() }))
     }
 
@@ -208,7 +211,8 @@ async fn read_page(ctx: &VaultContext, domain: &TokenDomain, after: Option<&Card
         let mut rows = ctx.vaults().store.tokens(domain, after, PAGE_ROWS as u32)?;
         let last = rows.last().filter(|_| rows.len() == PAGE_ROWS);
         let next = last.map_or(Position::End, |row| Position::After(row.token.clone()));
-        let (mut left_out, now) = (0, now());
+        let mut left_out = 0;
+        let now = now();
         rows.retain(|row| {
             let stored = StoredLifecycle { state: row.state, expires_at: row.expires_at, uses_left: row.uses_left };
             let usable = TokenLifecycle::at(stored, now).usable();

@@ -109,7 +109,8 @@ impl Work for FreezeWork {
         // After a failover, two nodes execute the same request, and the shared ID shows that. A node never returns
         // another node's freeze instead, because a malicious node could have sent its peers different freezes under one
         // name.
-        let (rule, id) = (cleared.rule().to_owned(), FreezeId::of_intent(&cleared.verified().digest()));
+        let rule = cleared.rule().to_owned();
+        let id = FreezeId::of_intent(&cleared.verified().digest());
         let signed_freeze = cleared.freeze(id, &ctx.boot, now());
         // A restored node may have forgotten the request, and must not report a lifted freeze as being in force.
         check_not_lifted(ctx, &signed_freeze)?;
@@ -153,7 +154,8 @@ pub async fn unfreeze(ctx: Arc<FreezeContext>, call: Call) -> Result<v1::Unfreez
 }
 
 fn admit_lift(ctx: &FreezeContext, verified: VerifiedIntent, _: Option<&[u8]>) -> Admitted<UnfreezeWork> {
-    let (key_owner, freezes) = (key_tenant(ctx, &verified.intent().key), ctx.freezes.ledger());
+    let key_owner = key_tenant(ctx, &verified.intent().key);
+    let freezes = ctx.freezes.ledger();
     Ok((admit_unfreeze(verified, key_owner.as_ref(), &freezes, ctx.name(), &ctx.bundle(), now())?, UnfreezeWork))
 }
 

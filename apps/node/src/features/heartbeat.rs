@@ -299,7 +299,8 @@ async fn check_heartbeat(
         status.clock = Some(clock);
     });
     if has_newer_bundle && stored.is_ok() {
-        let (ctx, peer) = (ctx.clone(), peer.clone());
+        let ctx = ctx.clone();
+        let peer = peer.clone();
         tokio::spawn(async move { bundle::gossip::catch_up(&ctx.bundles, &peer).await });
     }
     stored
@@ -328,7 +329,8 @@ async fn store_heartbeat(
     // From edition 3, every node can prove any distance, so a missing proof no longer counts as a valid one.
     let requires_proof = ctx.bundle().edition() >= Edition::Three;
     let proof = heartbeat.proof.clone().or_else(|| requires_proof.then(v1::LogProof::default));
-    let (earlier, proof) = (wire::starts_from_proto(&heartbeat.earlier), proof.as_ref().map(wire::proof_from_proto));
+    let earlier = wire::starts_from_proto(&heartbeat.earlier);
+    let proof = proof.as_ref().map(wire::proof_from_proto);
     let content = HeartbeatContent { cert, earlier_starts: &earlier, log, proof: proof.as_ref() };
     let bundle = ctx.bundle();
     let verdict = ctx

@@ -159,7 +159,8 @@ fn with_kek<T>(
         }
         _ => Reason::KeyNotFound.into(),
     })?;
-    let (versions, freezes) = (ctx.keks.versions(key), ctx.freezes.ledger());
+    let versions = ctx.keks.versions(key);
+    let freezes = ctx.freezes.ledger();
     admit(verified, KekView { record: &entry.record, state: entry.state(), versions: &versions, freezes: &freezes })
 }
 

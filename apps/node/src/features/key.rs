@@ -287,7 +287,8 @@ async fn participate<S: KeySource>(
     permit: ClearedPermit<S::Operation>,
     source: S,
 ) -> Result<CreatedKey, FailedSession> {
-    let (me, names) = (members.me().get(), members.names());
+    let me = members.me().get();
+    let names = members.names();
     let key = permit.intent().key.clone();
     let (session, actions) = source.start(ctx, permit, members)?;
     let earlier_record = replacement::stored_record(ctx, &key).map(|(record, _)| record);

@@ -91,7 +91,8 @@ pub async fn change(
     prepare_only: bool,
 ) -> Result<v1::ChangeSharesResponse, Refusal> {
     let request = call.verify_any().await?;
-    let (ctx, key) = (&ctx, &request.verified.intent().key.clone());
+    let ctx = &ctx;
+    let key = &request.verified.intent().key.clone();
     let mut response = pipeline::run(ctx, request, |ctx, verified, _| admit(ctx, verified, prepare_only)).await?;
     if response.switched {
         let certificate = Report::from_store(&*ctx.store, key, None)?.certificate.ok_or(Reason::Tampered)?;
@@ -101,7 +102,8 @@ pub async fn change(
 }
 
 fn admit(ctx: &ReshareContext, verified: VerifiedIntent, prepare_only: bool) -> Admitted<Change> {
-    let (name, freezes) = (verified.intent().key.clone(), ctx.freezes.ledger());
+    let name = verified.intent().key.clone();
+    let freezes = ctx.freezes.ledger();
     let permit = ctx.with_key(&name, |key| admit_change(verified, key, &freezes, ctx.name(), &ctx.bundle(), now()))?;
     let is_active = ctx.store.key(&name)?.is_some_and(|row| row.certificate.is_some());
     if is_active { Ok((permit, Change { prepare_only })) } else { Err(Reason::KeyNotActive.into()) }
@@ -135,7 +137,8 @@ impl Work for Change {
         cleared: ClearedPermit<ChangeShares>,
         _: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
-        let (permit, mut tries) = (&Arc::new(cleared), 1..TRIES_MAX);
+        let permit = &Arc::new(cleared);
+        let mut tries = 1..TRIES_MAX;
         let from = permit.operation().from();
         let mut excluded: BTreeSet<_> =
             from.participants.iter().filter(|peer| ctx.bans.is_banned(&from.name, peer)).cloned().collect();
@@ -170,7 +173,8 @@ impl Change {
         permit: &Permit,
         excluded: &BTreeSet<NodeName>,
     ) -> Result<v1::ChangeSharesResponse, FailedSession> {
-        let (key, request) = (&permit.intent().key, Some(permit.intent().request_id));
+        let key = &permit.intent().key;
+        let request = Some(permit.intent().request_id);
         let mut reports = epochs::reports(&ctx.shares, ctx.peers.by_reachability(), key, request).await;
         check_epoch(
             &ctx.keys.get(key).ok_or(Refusal::new(Reason::KeyNotFound))?.record,
@@ -213,8 +217,8 @@ async fn run_dealing_session(
     permit: &Permit,
     proposal: Proposal,
 ) -> Result<KeyRecord, FailedSession> {
-    let (members, session) =
-        (permit.operation().members(&proposal, ctx.name(), now())?, fresh_rng().random::<[u8; 16]>());
+    let members = permit.operation().members(&proposal, ctx.name(), now())?;
+    let session = fresh_rng().random::<[u8; 16]>();
     let request = &v1::ProposeSharesRequest {
         order: Some(forwarded_request(permit)),
         session: session.to_vec(),
@@ -256,14 +260,16 @@ async fn certify(
     record: &KeyRecord,
     peers: Vec<NodeName>,
 ) -> Result<CertifiedEpoch, Refusal> {
-    let (me, bundle) = (ctx.name(), ctx.bundle());
+    let me = ctx.name();
+    let bundle = ctx.bundle();
     let mut responses = BTreeMap::from([(me.clone(), member::vote_for_epoch(ctx, me, permit, record).await?)]);
     let request = &v1::ProposeEpochRequest { order: Some(forwarded_request(permit)), record: record.to_bytes() };
     let call_peer = |peer: NodeName| async move {
         let response = ctx.peers.call(&peer, |mut p| async move { p.propose_epoch(request.clone()).await }).await;
         (peer, response)
     };
-    let (mut calls, mut refused) = (peers.into_iter().map(call_peer).collect::<FuturesUnordered<_>>(), None);
+    let mut calls = peers.into_iter().map(call_peer).collect::<FuturesUnordered<_>>();
+    let mut refused = None;
     loop {
         let certified = permit.certify(record, responses.clone(), bundle.roster());
         let old_holders = check_old_holders_voted(ctx, permit.operation().from(), &responses);
@@ -274,10 +280,8 @@ async fn certify(
         let Some((peer, response)) = calls.next().await else { return Err(refused.unwrap_or(too_few)) };
         match response {
             Ok(v1::ProposeEpochResponse { vote, holder }) => {
-                let (vote, holder) = (
-                    wire::signed_message_from_proto(vote.unwrap_or_default()),
-                    holder.map(wire::signed_message_from_proto),
-                );
+                let vote = wire::signed_message_from_proto(vote.unwrap_or_default());
+                let holder = holder.map(wire::signed_message_from_proto);
                 responses.insert(peer, SignedEpochVote { vote, record_signature: holder });
             }
             Err(refusal) if refusal.reason == Reason::Signers => {}
@@ -304,7 +308,8 @@ fn check_old_holders_voted(
 
 /// Asks every node to switch epochs and erase its old share. Returns the nodes that have not confirmed.
 async fn announce(ctx: &Arc<ReshareContext>, certificate: &EpochCertificate) -> Vec<String> {
-    let (bundle, request) = (ctx.bundle(), &v1::AnnounceEpochRequest { certificate: certificate.encode_to_vec() });
+    let bundle = ctx.bundle();
+    let request = &v1::AnnounceEpochRequest { certificate: certificate.encode_to_vec() };
     let calls = bundle.roster().nodes.iter().map(|to| async move {
         let outcome = if to.name == *ctx.name() {
             member::on_certificate(ctx, request.clone()).await

@@ -93,7 +93,8 @@ pub async fn retire_or_destroy(
     kind: KeyRetirement,
 ) -> Result<v1::KeyEnd, Refusal> {
     let request = call.verify(kind.action()).await?;
-    let (ctx, key) = (&ctx, &request.verified.intent().key.clone());
+    let ctx = &ctx;
+    let key = &request.verified.intent().key.clone();
     let rule = if is_certified(ctx, &request.verified, kind).await {
         String::new()
     } else {
@@ -101,7 +102,8 @@ pub async fn retire_or_destroy(
     };
     let retired = ctx.retirements.get(key).ok_or(Reason::Tampered)?;
     own_record(ctx, &retired.vote)?;
-    let (bundle, certificate) = (ctx.bundle(), certificate_to_proto(&retired.certificate));
+    let bundle = ctx.bundle();
+    let certificate = certificate_to_proto(&retired.certificate);
     let nodes = join_all(bundle.roster().nodes.iter().map(|node| announce(ctx, &node.name, key, &certificate))).await;
     Ok(v1::KeyEnd { rule, request_id: retired.vote.request_id.0.to_vec(), certificate: Some(certificate), nodes })
 }
@@ -134,7 +136,8 @@ fn check_still_valid(ctx: &RetirementContext, verified: &VerifiedIntent) -> Resu
 }
 
 fn admit(ctx: &RetirementContext, verified: VerifiedIntent, _: Option<&[u8]>) -> Admitted<RetirementWork> {
-    let (name, freezes) = (verified.intent().key.clone(), ctx.freezes.ledger());
+    let name = verified.intent().key.clone();
+    let freezes = ctx.freezes.ledger();
     let permit =
         ctx.with_key(&name, |key| admit_retirement(verified, key, &freezes, ctx.name(), &ctx.bundle(), now()))?;
     // The name of a pending key may still be assigned to a different key record.
@@ -170,7 +173,8 @@ impl Work for RetirementWork {
         cleared: ClearedPermit<RetirementRequest>,
         running: &RunningRequest,
     ) -> Result<String, Refusal> {
-        let (own_vote, vote) = (cast_vote(ctx, &cleared).await?, cleared.vote());
+        let own_vote = cast_vote(ctx, &cleared).await?;
+        let vote = cleared.vote();
         let proposal = &v1::ProposeKeyEndRequest {
             intent: Some(wire::envelope_to_proto(cleared.verified().envelope())),
             bundle_digest: cleared.bundle().0.to_vec(),
@@ -190,7 +194,8 @@ impl Work for RetirementWork {
                 .ok()
                 .and_then(|(voter, peer_vote)| (peer_vote == vote).then_some(voter))
         });
-        let (votes, needed) = (votes.await?, RetirementCertificate::votes_needed(ctx.bundle().roster()));
+        let votes = votes.await?;
+        let needed = RetirementCertificate::votes_needed(ctx.bundle().roster());
         if votes.len() < needed {
             return Err(Refusal::new(Reason::Participants).with_cause(Cause::TooFew { needed, available: votes.len() }));
         }
@@ -254,7 +259,8 @@ async fn announce(
         Ok(response) => (RetirementState::parse(&response.state), Reason::parse(&response.reason)),
         Err(refusal) => (None, Some(refusal.reason)),
     };
-    let (state, reason) = (state.map_or("", RetirementState::as_str).into(), reason.map_or("", Reason::as_str).into());
+    let state = state.map_or("", RetirementState::as_str).into();
+    let reason = reason.map_or("", Reason::as_str).into();
     v1::KeyEndAtNode { node: to.to_string(), state, reason }
 }
 

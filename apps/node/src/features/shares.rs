@@ -154,7 +154,9 @@ async fn fetch(ctx: &Arc<SharesContext>, peer: &NodeName) -> Result<Option<PeerS
     // A share counts as missing only if its key was already active before the fetch, so take that list first.
     let mut active = ctx.keys.all();
     active.retain(|entry| entry.state == KeyState::Active && entry.record.participants.contains(peer));
-    let (mut after, mut list_version, mut listed) = (String::new(), None, HashMap::new());
+    let mut after = String::new();
+    let mut list_version = None;
+    let mut listed = HashMap::new();
     let mut backups = backup::peers::initial_report(&active);
     let complete = loop {
         let request = v1::FetchSharesRequest { after: after.clone() };

@@ -128,7 +128,8 @@ pub async fn sign_verified(
     origin: IntentSender,
     jwt_signing_input: &[u8],
 ) -> Result<Vec<u8>, Refusal> {
-    let (is_large, end) = (size::is_large(verified.intent()), time_limit::initial_end(verified.intent()));
+    let is_large = size::is_large(verified.intent());
+    let end = time_limit::initial_end(verified.intent());
     let host = NodeHost::new(ctx);
     let work = async {
         match ctx.hsm_keys.get_for_tenant(&verified.intent().tenant, &verified.intent().key) {

@@ -78,7 +78,8 @@ pub fn serve_page(
     requester: &NodeName,
     request: &v1::HandOverRequest,
 ) -> Result<v1::HandOverResponse, Refusal> {
-    let (bundle, requester) = (ctx.bundle(), (requester, request.identity.as_str()));
+    let bundle = ctx.bundle();
+    let requester = (requester, request.identity.as_str());
     let rows = state_sync::build_page(&*ctx.store, bundle.roster(), requester, &request.cursor, PAGE_ROWS, now())?;
     Ok(v1::HandOverResponse { page: rows })
 }
@@ -122,7 +123,8 @@ async fn report_too_few_sources(ctx: Arc<StateSyncContext>) {
         if let Ok(Some(progress)) = SyncProgress::read(&*ctx.store, ctx.bundle().roster(), ctx.name())
             && progress.quorum.spare_voters().is_none()
         {
-            let (left, needed) = (progress.sync_sources.len(), progress.quorum.votes());
+            let left = progress.sync_sources.len();
+            let needed = progress.quorum.votes();
             return tracing::error!(
                 left,
                 needed,

@@ -74,7 +74,8 @@ pub fn with_domain<T>(
     let entry = ctx.hsm_keys.get(&verified.intent().key).ok_or(Reason::DomainNotFound)?;
     let is_home = entry.record.home == *ctx.name();
     let loaded = if is_home { Some(ctx.vaults.load(&domain_for_record(&entry.record)?)?) } else { None };
-    let (domain_state, freezes) = (loaded.as_ref().map(|loaded| loaded.state), ctx.freezes.ledger());
+    let domain_state = loaded.as_ref().map(|loaded| loaded.state);
+    let freezes = ctx.freezes.ledger();
     let view = DomainView { record: &entry.record, state: entry.state(), domain_state, freezes: &freezes };
     Ok((admit(verified, view, loaded.as_deref())?, loaded.ok_or(Reason::Bug)?))
 }

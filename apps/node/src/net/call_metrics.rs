@@ -45,7 +45,8 @@ where
     }
 
     fn call(&mut self, request: http::Request<B>) -> Self::Future {
-        let (metrics, started_at) = (self.metrics.clone(), Instant::now());
+        let metrics = self.metrics.clone();
+        let started_at = Instant::now();
         let path = request.uri().path().to_owned();
         let future = self.inner.call(request);
         Box::pin(async move {

@@ -81,7 +81,8 @@ impl Connections {
     /// # Errors
     /// One of [`SHED_REASONS`].
     pub fn take_slot(self: &Arc<Self>, caller: &Caller) -> Result<ConnectionSlot, &'static str> {
-        let (key, is_node) = (caller.key().to_owned(), caller.is_node());
+        let key = caller.key().to_owned();
+        let is_node = caller.is_node();
         let mut state = self.state();
         if !is_node && state.clients >= CLIENTS_MAX {
             return Err("clients");
@@ -176,8 +177,10 @@ pub fn accept(
                 }
             };
             let shed = handshakes.add(|id| {
-                let (acceptor, out) = (TlsAcceptor::from(certificates()), out.clone());
-                let (connections, handshakes) = (connections.clone(), handshakes.clone());
+                let acceptor = TlsAcceptor::from(certificates());
+                let out = out.clone();
+                let connections = connections.clone();
+                let handshakes = handshakes.clone();
                 let work = async move {
                     let result = handshake(acceptor, tcp, &connections).await;
                     handshakes.remove(id);

@@ -47,8 +47,8 @@ mod tests {
 
     #[tokio::test]
     async fn address_that_accepts_and_hangs_does_not_block_trying_the_next() {
-        let (hung, healthy) =
-            (TcpListener::bind("127.0.0.1:0").await.unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
+        let hung = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let healthy = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addresses = [hung.local_addr().unwrap(), healthy.local_addr().unwrap()];
         tokio::spawn(async move { healthy.accept().await.unwrap().0.write_u8(7).await });
         assert_eq!(

@@ -198,8 +198,10 @@ mod tests {
 
     #[test]
     fn certificate_is_replaced_before_expiry_if_renewed_and_otherwise_used_until_expiry() {
-        let (expires_at, at) = (UnixMillis(1_000_000), |before: u64| UnixMillis(1_000_000 - before));
-        let (same, renewed) = (|| UnixMillis(1_000_000), || UnixMillis(9_000_000));
+        let expires_at = UnixMillis(1_000_000);
+        let at = |before: u64| UnixMillis(1_000_000 - before);
+        let same = || UnixMillis(1_000_000);
+        let renewed = || UnixMillis(9_000_000);
         assert!(!should_stop_using(expires_at, at(1), same) && should_stop_using(expires_at, at(0), same));
         assert!(
             !should_stop_using(expires_at, at(RENEWAL_MARGIN_MS + 1), renewed)

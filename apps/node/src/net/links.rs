@@ -261,7 +261,8 @@ impl Peers {
     /// nearest. Ties are ordered randomly to spread the load.
     pub fn by_reachability(&self) -> Vec<NodeName> {
         let mut names = self.names();
-        let (since, ranks) = (now().minus(RECENTLY_SEEN_MS), self.distance_ranks());
+        let since = now().minus(RECENTLY_SEEN_MS);
+        let ranks = self.distance_ranks();
         names.sort_by_cached_key(|n| {
             let status = self.status(n);
             (!status.reachable, status.last_seen.is_none_or(|at| at < since), ranks.get(n), rand::random::<u32>())
@@ -300,9 +301,15 @@ pub fn channel(node: &RosterNode, address: &str, roster: &Arc<Roster>, tls: &Tls
         .tcp_nodelay(true)
         .http2_keep_alive_interval(PING_AFTER)
         .keep_alive_timeout(CALL_TIMEOUT);
-    let (name, address, roster, tls) = (node.name.clone(), address.to_owned(), roster.clone(), tls.clone());
+    let name = node.name.clone();
+    let address = address.to_owned();
+    let roster = roster.clone();
+    let tls = tls.clone();
     let connector = tower::service_fn(move |_: http::Uri| {
-        let (name, address, roster, tls) = (name.clone(), address.clone(), roster.clone(), tls.clone());
+        let name = name.clone();
+        let address = address.clone();
+        let roster = roster.clone();
+        let tls = tls.clone();
         async move { tls.connect(&name, &address, &roster).await.map(CoalescingStream::new).map(TokioIo::new) }
     });
     Ok(endpoint.connect_with_connector_lazy(connector))
@@ -333,7 +340,8 @@ mod tests {
 
     #[tokio::test]
     async fn no_peer_is_called_after_the_caller_has_given_up() {
-        let (peers, peer) = (Peers::default(), NodeName::parse("node-2").unwrap());
+        let peers = Peers::default();
+        let peer = NodeName::parse("node-2").unwrap();
         let call = peers.call(&peer, |_| async { Err::<tonic::Response<()>, _>(tonic::Status::unknown("asked")) });
         let refused = deadline::run_until(Instant::now(), Arc::new(()), call).await.unwrap_err();
         assert_eq!(refused.reason, Reason::Deadline);

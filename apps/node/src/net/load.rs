@@ -315,9 +315,11 @@ mod tests {
 
     /// Starts calls that never end. Returns their tasks and the number that were rejected.
     async fn flood(load: &Arc<Load>, caller: &'static str, path: &'static str, calls: usize) -> (JoinSet<()>, usize) {
-        let (mut tasks, refused) = (JoinSet::new(), Arc::new(AtomicUsize::new(0)));
+        let mut tasks = JoinSet::new();
+        let refused = Arc::new(AtomicUsize::new(0));
         for _ in 0..calls {
-            let (load, refused) = (load.clone(), refused.clone());
+            let load = load.clone();
+            let refused = refused.clone();
             tasks.spawn(async move {
                 match load.take_slot(caller, path).await {
                     Ok(_slot) => std::future::pending().await,
@@ -357,7 +359,8 @@ mod tests {
     #[tokio::test]
     async fn full_queue_rejects_calls_but_freezes_bypass_it() {
         let load = load();
-        let (mut hogs, mut refused) = (Vec::new(), 0);
+        let mut hogs = Vec::new();
+        let mut refused = 0;
         for hog in ["a", "b", "c", "d"] {
             let (tasks, more) = flood(&load, hog, SIGN_PATH, CALLS_PER_CLIENT_MAX).await;
             hogs.push(tasks);
@@ -377,8 +380,10 @@ mod tests {
     #[tokio::test]
     async fn call_abandoned_by_its_caller_is_not_started() {
         let load = load();
-        let (begun, seen) = (Arc::new(AtomicUsize::new(0)), Arc::new(Mutex::new(None)));
-        let (count, left) = (begun.clone(), seen.clone());
+        let begun = Arc::new(AtomicUsize::new(0));
+        let seen = Arc::new(Mutex::new(None));
+        let count = begun.clone();
+        let left = seen.clone();
         let service = tower::service_fn(move |_: http::Request<()>| {
             count.fetch_add(1, Ordering::Relaxed);
             let left = left.clone();

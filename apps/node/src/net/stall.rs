@@ -123,7 +123,8 @@ where
         }
         let only_reads =
             READ_PREFIXES.iter().any(|prefix| method.starts_with(prefix)) && !CHECKPOINT_METHODS.contains(&method);
-        let (disk, call) = (self.disk.clone(), self.inner.call(request));
+        let disk = self.disk.clone();
+        let call = self.inner.call(request);
         let refuse = |refusal: Refusal| Ok(reply::status(&refusal).into_http());
         Box::pin(async move {
             let response = async {

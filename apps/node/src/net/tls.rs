@@ -81,7 +81,8 @@ impl Tls {
     /// # Errors
     /// A message for the operator.
     pub fn check(&self, roster: &Roster, node: &RosterNode) -> anyhow::Result<()> {
-        let (path_name, loaded) = (self.paths.cert.display(), self.loaded());
+        let path_name = self.paths.cert.display();
+        let loaded = self.loaded();
         if !node.has_tls_key(&self.spki_sha256()?) {
             bail!(
                 "the key of {path_name} is not the one that the roster names for this node; have the certificate \
@@ -149,7 +150,8 @@ impl Tls {
         roster: &Roster,
     ) -> std::io::Result<ExpiringStream<TlsStream<TcpStream>>> {
         let named = roster.node(peer).map_or(address, |node| &node.address);
-        let (name, loaded) = (server_name(named).map_err(std::io::Error::other)?, self.loaded());
+        let name = server_name(named).map_err(std::io::Error::other)?;
+        let loaded = self.loaded();
         let addresses = tally_net::dns::resolve(address).await?;
         let stream = dial::connect_first(addresses.into_iter(), |tcp| loaded.client.connect(name.clone(), tcp)).await?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(|c| c.first());

@@ -258,7 +258,8 @@ async fn store_pending(
     origin_node: &NodeName,
     approvals_required: &Refusal,
 ) -> Result<bool, Refusal> {
-    let (verified, intent) = (decoded.verified(), decoded.verified().intent());
+    let verified = decoded.verified();
+    let intent = decoded.verified().intent();
     let stored = pending_row(ctx, &intent.tenant, intent.request_id)?;
     let is_new = stored.is_none_or(|row| row.bundle != ctx.bundle().digest());
     let batch = if is_new {
@@ -283,7 +284,8 @@ async fn store_pending(
 
 /// Whether this node knows a request through the approval workflow: it is pending, has approvals, or was cancelled.
 pub fn is_known(ctx: &Pipeline, row: &RequestRow) -> bool {
-    let (tenant, request) = (&row.reserved_id.tenant, row.reserved_id.request);
+    let tenant = &row.reserved_id.tenant;
+    let request = row.reserved_id.request;
     let is_pending = pending_row(ctx, tenant, request).is_ok_and(|row| row.is_some());
     let has_approvals = || stored_approvals(ctx, tenant, request).is_ok_and(|rows| !rows.is_empty());
     is_pending || has_approvals() || cancel::check_not_cancelled(ctx, tenant, request).is_err()

@@ -128,7 +128,9 @@ pub fn request_votes(
     extra_time: Duration,
 ) {
     for voter in voters {
-        let (ctx, inbox, request) = (ctx.clone(), inbox.clone(), request.clone());
+        let ctx = ctx.clone();
+        let inbox = inbox.clone();
+        let request = request.clone();
         tokio::spawn(async move {
             let response = large::with_extra_time(extra_time, request_vote(&ctx, &voter, request)).await;
             // The session may have ended meanwhile, and then needs no answer.

@@ -38,9 +38,11 @@ pub async fn collect<Fut: Future<Output = Result<Option<v1::Statement>, Refusal>
     request_vote: impl Fn(NodeName) -> Fut,
     signer: impl Fn(&SignedMessage, &Roster) -> Option<NodeName>,
 ) -> Result<Vec<SignedMessage>, NoMajority> {
-    let (bundle, peers) = (ctx.bundle(), ctx.peers.by_reachability());
+    let bundle = ctx.bundle();
+    let peers = ctx.peers.by_reachability();
     let responses = join_all(peers.clone().into_iter().map(request_vote)).await;
-    let (mut messages, mut refusals) = (vec![own_message], Vec::new());
+    let mut messages = vec![own_message];
+    let mut refusals = Vec::new();
     for (peer, response) in peers.into_iter().zip(responses) {
         let refusal = match response.map(|message| wire::signed_message_from_proto(message.unwrap_or_default())) {
             Ok(message) if signer(&message, bundle.roster()).as_ref() == Some(&peer) => {
@@ -55,7 +57,8 @@ pub async fn collect<Fut: Future<Output = Result<Option<v1::Statement>, Refusal>
             refusals.push((peer, refusal));
         }
     }
-    let (needed, available) = (bundle.roster().majority(), messages.len());
+    let needed = bundle.roster().majority();
+    let available = messages.len();
     if available >= needed {
         return Ok(messages);
     }

@@ -68,7 +68,8 @@ impl RunningRequest {
         if let Some(UnloggedPermit { rule, summary }) = &self.unlogged_permit {
             let permit = || decisions::permit_batch(ctx, verified, origin.clone(), rule, summary, Vec::new(), Vec::new);
             // Built before the work, so that its entries have the time of the decision.
-            let (mut batch, built_at) = (permit(), Instant::now());
+            let mut batch = permit();
+            let built_at = Instant::now();
             let outcome = tokio::time::timeout(timings().unlogged_permit, &mut work).await;
             if built_at.elapsed() > PERMIT_AGE_MAX {
                 batch = permit();

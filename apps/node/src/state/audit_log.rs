@@ -119,7 +119,8 @@ impl AuditLog {
         limit: u32,
         read_stored: impl Fn(&SqliteStore, u64, u32) -> Result<Vec<Vec<u8>>, StoreError>,
     ) -> Result<Vec<Vec<u8>>, ReadError> {
-        let (mut entries, mut bytes) = (Vec::new(), 0);
+        let mut entries = Vec::new();
+        let mut bytes = 0;
         let mut wanted = from..from.saturating_add(limit.into());
         while !wanted.is_empty() && bytes < READ_MAX_BYTES {
             match read_stored(&self.store, wanted.start, u32::try_from(wanted.end - wanted.start).unwrap_or(limit)) {

@@ -48,9 +48,12 @@ mod tests {
 
     #[test]
     fn failures_are_retried_with_growing_backoff_and_reported_once() {
-        let (mut backoff, start) = (Backoff::default(), Instant::now());
+        let mut backoff = Backoff::default();
+        let start = Instant::now();
         assert!(backoff.is_due(start) && !backoff.record_success());
-        let (mut now, mut tries, mut reported) = (start, 0, 0);
+        let mut now = start;
+        let mut tries = 0;
+        let mut reported = 0;
         while now < start + Duration::from_secs(3_600) {
             if backoff.is_due(now) {
                 tries += 1;

@@ -57,7 +57,8 @@ impl DiskMonitor {
     }
 
     pub fn status(&self) -> DiskStatus {
-        let (io, delay) = (self.io.status(), self.state.borrow().writes);
+        let io = self.io.status();
+        let delay = self.state.borrow().writes;
         let oldest_operation = io.read.max(io.write);
         DiskStatus {
             oldest_operation,
@@ -93,12 +94,14 @@ impl DiskMonitor {
 
     /// Starts the monitor's thread, which runs until the process exits.
     pub fn start(self: &Arc<Self>) -> std::io::Result<()> {
-        let (monitor, runtime) = (self.clone(), Handle::current());
+        let monitor = self.clone();
+        let runtime = Handle::current();
         std::thread::Builder::new().name(THREAD_NAME.into()).spawn(move || monitor.run(&runtime)).map(drop)
     }
 
     fn run(&self, runtime: &Handle) {
-        let (mut stalled_checks, mut is_reported) = (0_u32, false);
+        let mut stalled_checks = 0_u32;
+        let mut is_reported = false;
         loop {
             lifecycle::panic_if_set(THREAD_NAME);
             let io = self.io.status();

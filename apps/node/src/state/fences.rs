@@ -148,7 +148,8 @@ impl Fences {
         let mut peers = self.peers();
         if !peers.get(peer).is_some_and(|state| state.record.has_seen_lost_state) {
             for state in peers.values_mut() {
-                (state.record.restored_at_ms, state.unsaved) = (Some(at.0), true);
+                state.record.restored_at_ms = Some(at.0);
+                state.unsaved = true;
             }
         }
     }
@@ -167,7 +168,8 @@ impl Fences {
         if allowed && peers.values().all(|state| !state.record.has_seen_lost_state) {
             // Acceptances count for one restore: after another one, operators must accept this node again.
             for state in peers.values_mut().filter(|state| state.record.has_accepted) {
-                (state.record.has_accepted, state.unsaved) = (false, true);
+                state.record.has_accepted = false;
+                state.unsaved = true;
             }
         }
         allowed

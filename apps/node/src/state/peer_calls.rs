@@ -36,7 +36,9 @@ impl Core {
             return;
         }
         let Some(permit) = self.peers.announcement_permit(peer) else { return };
-        let (ctx, peer, result) = (self.clone(), peer.clone(), result.clone());
+        let ctx = self.clone();
+        let peer = peer.clone();
+        let result = result.clone();
         tokio::spawn(async move {
             // A result that is too large for the stream has many signatures to verify.
             let extra = if result.result.len() > BATCH_BYTES_MAX { LARGE_STEP_TIME } else { Default::default() };

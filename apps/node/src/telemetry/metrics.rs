@@ -78,11 +78,14 @@ impl<M: Clone> Series<M> {
 
 impl Default for Metrics {
     fn default() -> Self {
-        let (mut registry, mut counters, mut gauges) = (Registry::default(), HashMap::new(), HashMap::new());
+        let mut registry = Registry::default();
+        let mut counters = HashMap::new();
+        let mut gauges = HashMap::new();
         let mut seconds = HashMap::new();
         for metric in TABLE {
             // The library appends a counter's `_total` suffix and the help text's full stop.
-            let (name, help) = (metric.name.trim_end_matches("_total"), metric.help.trim_end_matches('.'));
+            let name = metric.name.trim_end_matches("_total");
+            let help = metric.help.trim_end_matches('.');
             match metric.kind {
                 Kind::Counter => {
                     let series = Series::new(Counter::default as Constructor<_>);

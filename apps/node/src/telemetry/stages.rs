@@ -62,8 +62,8 @@ mod tests {
         let exported = |line: &str| metrics.render().lines().any(|exported| exported == line);
         let pending =
             |stage: &str, n: u8| exported(&format!("tally_rounds_pending{{session=\"sign\",stage=\"{stage}\"}} {n}.0"));
-        let (mut one, other) =
-            (StageTimer::begin(&metrics, "sign", "hello"), StageTimer::begin(&metrics, "sign", "hello"));
+        let mut one = StageTimer::begin(&metrics, "sign", "hello");
+        let other = StageTimer::begin(&metrics, "sign", "hello");
         assert!(pending("hello", 2));
         one.enter("hello");
         one.enter("vote");

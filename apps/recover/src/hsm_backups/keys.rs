@@ -82,13 +82,15 @@ pub fn verify_keys(reader: &Reader<'_>, file: &KeyFile) -> anyhow::Result<String
 }
 
 fn verify_cards(reader: &Reader<'_>, file: &KeyFile, domain: &DomainKeys) -> anyhow::Result<String> {
-    let (mut rows, mut decrypted) = (0_u64, 0_u64);
+    let mut rows = 0_u64;
+    let mut decrypted = 0_u64;
     for page in reader.pages(file) {
         for card in page?.cards {
             let decrypts = domain
                 .decrypts(&card)
                 .with_context(|| format!("the record for card token {:?} fails verification", card.token))?;
-            (rows, decrypted) = (rows + 1, decrypted + u64::from(decrypts));
+            rows = rows + 1;
+            decrypted = decrypted + u64::from(decrypts);
         }
     }
     Ok(format!(
@@ -154,7 +156,8 @@ fn has_long_iv(iv: &[u8], sealed: &[u8]) -> bool {
 /// Unwraps with AES-KWP or AES-KW, whichever the HSM used. Their integrity check values differ, so only the right one
 /// succeeds (RFC 5649, 3).
 fn unwrap(kek: &SecretBytes, wrapped: &[u8]) -> Option<SecretBytes> {
-    let (kek, mut buffer) = (|| AesKek::new(&AES_256, kek.expose()).ok(), Zeroizing::new(vec![0; wrapped.len()]));
+    let kek = || AesKek::new(&AES_256, kek.expose()).ok();
+    let mut buffer = Zeroizing::new(vec![0; wrapped.len()]);
     // RFC 3394, 2: at least two blocks and the check value.
     wrapped.get(..24)?;
     if let Ok(key) = kek()?.unwrap_with_padding(wrapped, &mut buffer) {
@@ -168,17 +171,21 @@ fn cipher(key: &[u8]) -> Option<LessSafeKey> {
 }
 
 fn decrypt(key: &LessSafeKey, iv: &[u8], aad: Digest, sealed: &[u8]) -> Option<SecretBytes> {
-    let (nonce, mut bytes) = (Nonce::try_assume_unique_for_key(iv).ok()?, Zeroizing::new(sealed.to_vec()));
+    let nonce = Nonce::try_assume_unique_for_key(iv).ok()?;
+    let mut bytes = Zeroizing::new(sealed.to_vec());
     Some(SecretBytes::new(key.open_in_place(nonce, Aad::from(aad.0), &mut bytes).ok()?.to_vec()))
 }
 
 fn check_value(key: &SecretBytes) -> Option<Vec<u8>> {
-    let (nonce, mut tag) = (Nonce::assume_unique_for_key([0; NONCE_LEN]), Vec::new());
+    let nonce = Nonce::assume_unique_for_key([0; NONCE_LEN]);
+    let mut tag = Vec::new();
     cipher(key.expose())?.seal_in_place_append_tag(nonce, Aad::from(CHECK_VALUE_AAD), &mut tag).ok().map(|()| tag)
 }
 
 fn check_key_pair(pkcs8: &SecretBytes, public: &ExactPublicKey) -> Option<()> {
-    let (der, scheme, rng) = (pkcs8.expose(), public.scheme().category(), aws_lc_rs::rand::SystemRandom::new());
+    let der = pkcs8.expose();
+    let scheme = public.scheme().category();
+    let rng = aws_lc_rs::rand::SystemRandom::new();
     let ecdsa = |curve| {
         let signature = EcdsaKeyPair::from_pkcs8(curve, der).ok()?.sign(&rng, PROBE_MESSAGE).ok()?;
         tally_domain::spki::low_s(scheme, signature.as_ref()).ok()

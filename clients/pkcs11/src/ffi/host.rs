@@ -25,7 +25,9 @@ fn choose(variable: Option<OsString>, privileged: bool, user: impl FnOnce() -> S
 /// The name of the effective user, or the number if it has no name.
 fn user() -> String {
     let id = rustix::process::geteuid().as_raw();
-    let (mut entry, mut strings, mut found) = (MaybeUninit::uninit(), vec![0; USER_ENTRY_MAX], std::ptr::null_mut());
+    let mut entry = MaybeUninit::uninit();
+    let mut strings = vec![0; USER_ENTRY_MAX];
+    let mut found = std::ptr::null_mut();
     // SAFETY: all pointers are valid for their lengths. `found` is then null or points to `entry`, whose name is a C
     // string in `strings`.
     let name = unsafe {

@@ -288,7 +288,8 @@ fn keys_of_each_backing() {
 
 #[test]
 fn retirements_signatures_and_keks() {
-    let (state, reason) = (Some(RetirementState::Retired), Some(Reason::Signers));
+    let state = Some(RetirementState::Retired);
+    let reason = Some(Reason::Signers);
     let expected = json!({ "node": "node-1", "state": "retired", "reason": "SIGNERS" });
     assert_json(RetirementAtNode { node: name("node-1"), state, reason }, expected);
     let path = DerivationPath::parse("m/0/7").unwrap();

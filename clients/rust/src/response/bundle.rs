@@ -81,7 +81,8 @@ pub struct VetoedBundle {
 }
 
 pub(crate) fn proposed(r: v1::ProposeResponse) -> Result<Proposed, BadField> {
-    let (votes_needed, votes) = (r.votes_needed, r.votes);
+    let votes_needed = r.votes_needed;
+    let votes = r.votes;
     let not_active =
         non_empty(r.reason).map(|reason| NotActive { reason, votes_needed, votes, waits_for: r.waits_for });
     Ok(Proposed { proposal: proposal(r.proposal)?, told: acknowledgements(r.told)?, not_active })

@@ -25,13 +25,15 @@ fn refusing(refusals: impl IntoIterator<Item = (Code, Reason)>) -> Script {
 #[tokio::test]
 async fn same_envelope_fails_over_past_unreachable_and_busy_nodes() {
     let files = Files::new(&[]);
-    let (busy, good) = (refusing([(Code::Aborted, Reason::Contention)]), Script::default());
+    let busy = refusing([(Code::Aborted, Reason::Contention)]);
+    let good = Script::default();
     let client = client(&files, &[closed_endpoint(), start(&files, &busy).await, start(&files, &good).await]);
     let intent = intent(&client);
     let signed = client.sign(&intent).await.unwrap();
     assert_eq!((signed.signature, signed.recovery_id, signed.rule.as_str()), (vec![1; 64], 1, "payouts-small"));
     assert_eq!(signed.certificate.votes.len(), 1);
-    let (first, second) = (busy.seen.lock().unwrap().clone(), good.seen.lock().unwrap().clone());
+    let first = busy.seen.lock().unwrap().clone();
+    let second = good.seen.lock().unwrap().clone();
     assert_eq!((first.len(), second.len()), (1, 1));
     assert_eq!(first, second);
     assert_eq!(first[0].payload, intent.envelope().payload);
@@ -41,7 +43,9 @@ async fn same_envelope_fails_over_past_unreachable_and_busy_nodes() {
 #[tokio::test]
 async fn hsm_key_request_goes_to_its_home_node_which_is_cached() {
     let files = Files::new(&[]);
-    let (first, second, home) = (Script::default(), Script::default(), Script::default());
+    let first = Script::default();
+    let second = Script::default();
+    let home = Script::default();
     let endpoints = [start(&files, &first).await, start(&files, &second).await, start(&files, &home).await];
     let address = endpoints[2].strip_prefix("https://").unwrap().to_owned();
     *first.home.lock().unwrap() = Home::At(address);
@@ -67,7 +71,8 @@ async fn hsm_key_request_goes_to_its_home_node_which_is_cached() {
 #[tokio::test]
 async fn home_node_at_unknown_address_is_discovered_or_reported_unreachable_if_down() {
     let files = Files::new(&[]);
-    let (first, home) = (Script::default(), Script::default());
+    let first = Script::default();
+    let home = Script::default();
     *first.home.lock().unwrap() = Home::At("behind.a.balancer:443".into());
     *home.home.lock().unwrap() = Home::Here;
     let client_of_both = client(&files, &[start(&files, &first).await, start(&files, &home).await]);
@@ -91,7 +96,8 @@ async fn a_denial_is_never_retried() {
         (Code::AlreadyExists, Reason::RequestIdConflict, Exit::Other),
         (Code::ResourceExhausted, Reason::Overloaded, Exit::Unavailable),
     ] {
-        let (denying, next) = (refusing([(code, reason)]), Script::default());
+        let denying = refusing([(code, reason)]);
+        let next = Script::default();
         let client = client(&files, &[start(&files, &denying).await, start(&files, &next).await]);
         let error = client.sign(&intent(&client)).await.unwrap_err();
         let refused = error.refused().unwrap();
@@ -126,7 +132,8 @@ fn batch_response(index: u64, outcome: Outcome) -> Result<v1::BatchSignResponse,
 
 fn failure(code: Code, reason: Reason, retry_after_ms: u64) -> Outcome {
     let message = reason.sentence().to_owned();
-    let (code, reason) = (code.into(), reason.as_str().to_owned());
+    let code = code.into();
+    let reason = reason.as_str().to_owned();
     Outcome::Failure(v1::SignFailure { code, reason, message, metadata: Vec::new(), retry_after_ms })
 }
 
@@ -197,9 +204,11 @@ async fn retries_are_bounded_and_node_error_takes_precedence_over_connection_fai
 #[tokio::test]
 async fn hung_node_causes_failover_and_is_then_tried_last() {
     let files = Files::new(&[]);
-    let ((silent, _listener), script) = (hanging().await, Script::default());
+    let (silent, _listener) = hanging().await;
+    let script = Script::default();
     let endpoints = [silent, start(&files, &script).await];
-    let (calling, streaming) = (client(&files, &endpoints), client(&files, &endpoints));
+    let calling = client(&files, &endpoints);
+    let streaming = client(&files, &endpoints);
     let intent = intent(&calling);
     assert_eq!(calling.sign(&intent).await.unwrap().signature, vec![1; 64]);
     calling.once().sign(&intent).await.unwrap();
@@ -233,7 +242,8 @@ async fn endpoint_without_a_listener_is_reported_as_unreachable() {
 
 #[tokio::test]
 async fn server_certified_by_another_ca_receives_no_call() {
-    let (ours, theirs) = (Files::new(&[]), Files::new(&[]));
+    let ours = Files::new(&[]);
+    let theirs = Files::new(&[]);
     let script = Script::default();
     let client = client(&ours, &[start(&theirs, &script).await]);
     let error = client.sign(&intent(&client)).await.unwrap_err();
@@ -254,7 +264,8 @@ async fn a_node_that_lacks_a_call_is_named_with_the_advice_to_update_it() {
 async fn a_proof_is_fetched_from_behind_two_nodes_that_lack_the_call() {
     let files = Files::new(&[]);
     let proof = v1::GetProofResponse { proof: "the proof".into(), ..Default::default() };
-    let (older, newer) = (Script::default(), Script { proof: Some(proof), ..Script::default() });
+    let older = Script::default();
+    let newer = Script { proof: Some(proof), ..Script::default() };
     let endpoints = [start(&files, &older).await, start(&files, &older).await, start(&files, &newer).await];
     let ask = async |endpoints| client(&files, endpoints).proof(RequestId([1; 16]), ProofOptions::default()).await;
     let message = ask(&endpoints[..2]).await.unwrap_err().to_string();
@@ -322,7 +333,8 @@ async fn request_lookup_falls_back_to_other_nodes() {
 #[tokio::test]
 async fn calls_can_be_spawned_and_clients_can_be_pointed_at_one_node() {
     let files = Files::new(&[]);
-    let (a, b) = (Script::default(), Script::default());
+    let a = Script::default();
+    let b = Script::default();
     let client = client(&files, &[start(&files, &a).await, start(&files, &b).await]);
     let second = client.only(1).unwrap();
     assert!(client.only(2).is_none());

@@ -28,7 +28,9 @@ fn values(vector: &Value) -> BTreeMap<String, String> {
 #[test]
 fn vectors_follow_the_documented_layout() {
     for vector in vectors() {
-        let (card, subject, values) = (text(&vector, "card"), text(&vector, "subject"), values(&vector));
+        let card = text(&vector, "card");
+        let subject = text(&vector, "subject");
+        let values = values(&vector);
         let (tag, mut texts) = match (text(&vector, "call"), vector.get("details")) {
             ("forward", _) => ("tally/v1/forward-values", vec![subject]),
             ("update_card", _) => ("tally/v1/card-update", vec![subject]),
@@ -48,7 +50,8 @@ fn vectors_follow_the_documented_layout() {
 }
 
 fn details(sent: &Value) -> CardDetails {
-    let (get, mut details) = (|name: &str| sent[name].as_str().map(String::from), CardDetails::new());
+    let get = |name: &str| sent[name].as_str().map(String::from);
+    let mut details = CardDetails::new();
     details.expiry = get("expiry");
     details.holder = get("holder").map(Into::into);
     details.transaction_id = get("transaction_id").map(Into::into);
@@ -60,7 +63,8 @@ fn details(sent: &Value) -> CardDetails {
 fn intent_contents_match_the_vectors() {
     for vector in vectors() {
         let salt = hex::decode(text(&vector, "salt")).unwrap().try_into().unwrap();
-        let (subject, details) = (Subject::parse(text(&vector, "subject")).ok(), || details(&vector["details"]));
+        let subject = Subject::parse(text(&vector, "subject")).ok();
+        let details = || details(&vector["details"]);
         let number = SecretBytes::new(text(&vector, "card").into());
         let card = BoundCard::with_details(number, subject.clone(), details()).unwrap().with_salt(salt).commitment();
         let token = || CardToken::parse(text(&vector, "token")).unwrap();

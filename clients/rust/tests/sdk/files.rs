@@ -28,7 +28,8 @@ impl Files {
             let cert = CertificateParams::new(names).unwrap().signed_by(&key, &ca).unwrap();
             Pair { cert: cert.pem(), key: key.serialize_pem() }
         };
-        let (server, client) = (pair(vec!["127.0.0.1".into(), "localhost".into()]), pair(vec!["client".into()]));
+        let server = pair(vec!["127.0.0.1".into(), "localhost".into()]);
+        let client = pair(vec!["client".into()]);
         let dir = tempfile::tempdir().unwrap();
         let files = Self { ca: ca.pem(), server, dir };
         files.write("ca.pem", &files.ca, 0o644);

@@ -126,14 +126,16 @@ fn request_ids_default_to_random_and_validity_is_within_node_limits() {
     let id = RequestId([9; 16]);
     let sealed = seal(params.request_id(id));
     assert_eq!(sealed.request_id(), id);
-    let (from, to) = (sealed.intent().not_before.0, sealed.intent().expires_at.0);
+    let from = sealed.intent().not_before.0;
+    let to = sealed.intent().expires_at.0;
     assert!(to - from > VALIDITY_MS && to - from < INTENT_VALIDITY_MAX_MS);
     // The start is backdated for clock skew, but only as far as the nodes' maximum validity period allows.
     let minute = 60_000;
     let params = || RequestParams::sign_message(key("fast"), b"hello".to_vec());
     for (requested, max) in [(1, 10), (8, 10), (9, 10), (60, 24 * 60), (24 * 60, 24 * 60), (72 * 60, 72 * 60)] {
         let sealed = seal(params().valid_for(requested * minute));
-        let (from, to) = (sealed.intent().not_before.0, sealed.intent().expires_at.0);
+        let from = sealed.intent().not_before.0;
+        let to = sealed.intent().expires_at.0;
         assert!((requested * minute..=max * minute).contains(&(to - from)), "{requested} min: {} ms", to - from);
     }
 }
@@ -151,7 +153,8 @@ fn notes_and_contents_that_nodes_refuse_are_refused_before_they_are_sent() {
 
 #[test]
 fn stored_intent_is_byte_identical_and_only_own_intents_are_loaded() {
-    let (files, profile) = (Files::new(&["https://127.0.0.1:7101".to_owned()]), profile());
+    let files = Files::new(&["https://127.0.0.1:7101".to_owned()]);
+    let profile = profile();
     files.write("intent.key", &format!("ed25519:{}", "08".repeat(32)), 0o600);
     let other = Profile::load(&files.path()).unwrap();
     for params in sample_params() {

@@ -34,7 +34,8 @@ async fn an_unknown_reason_is_reported_as_its_category_with_the_exact_word() {
     for (sent, reported) in
         [(Some("ROUTE_CLOSED"), "ROUTE_CLOSED"), (None, "POLICY_DENIED"), (Some("not\na word"), "POLICY_DENIED")]
     {
-        let (denying, next) = (refusing(Code::PermissionDenied, Reason::PolicyDenied, sent), Script::default());
+        let denying = refusing(Code::PermissionDenied, Reason::PolicyDenied, sent);
+        let next = Script::default();
         let client = client(&files, &[&denying, &next]).await;
         let error =
             client.sign(&client.sign_intent(RequestParams::sign_message(name(), vec![1])).unwrap()).await.unwrap_err();
@@ -49,7 +50,8 @@ async fn an_unknown_reason_is_reported_as_its_category_with_the_exact_word() {
 #[tokio::test]
 async fn an_unknown_reason_in_a_transient_category_is_retried_at_the_next_node() {
     let files = Files::new(&[]);
-    let (unavailable, next) = (refusing(Code::Unavailable, Reason::Hsm, Some("HSM_WARMING_UP")), Script::default());
+    let unavailable = refusing(Code::Unavailable, Reason::Hsm, Some("HSM_WARMING_UP"));
+    let next = Script::default();
     let client = client(&files, &[&unavailable, &next]).await;
     client.sign(&client.sign_intent(RequestParams::sign_message(name(), vec![1])).unwrap()).await.unwrap();
     assert_eq!((unavailable.seen.lock().unwrap().len(), next.seen.lock().unwrap().len()), (1, 1));
@@ -57,7 +59,8 @@ async fn an_unknown_reason_in_a_transient_category_is_retried_at_the_next_node()
 
 #[tokio::test]
 async fn a_request_with_an_unknown_action_is_read() {
-    let (files, script) = (Files::new(&[]), Script::default());
+    let files = Files::new(&[]);
+    let script = Script::default();
     *script.stored_request.lock().unwrap() = Some(v1::Request {
         tenant: "acme".into(),
         request_id: vec![7; 16],
@@ -85,7 +88,8 @@ fn a_stored_intent_keeps_its_exact_action() {
 
 #[tokio::test]
 async fn a_key_with_an_unknown_purpose_is_listed_under_its_category() {
-    let (files, script) = (Files::new(&[]), Script::default());
+    let files = Files::new(&[]);
+    let script = Script::default();
     let client = client(&files, &[&script]).await;
     for (sent, reported) in [("later", "later"), ("", "message")] {
         *script.key.lock().unwrap() = Some(v1::Key {
@@ -106,7 +110,8 @@ async fn a_key_with_an_unknown_purpose_is_listed_under_its_category() {
 
 #[tokio::test]
 async fn a_key_with_an_unknown_scheme_is_listed_but_verifies_nothing() {
-    let (files, script) = (Files::new(&[]), Script::default());
+    let files = Files::new(&[]);
+    let script = Script::default();
     let client = client(&files, &[&script]).await;
     let public_key = tally_domain::PublicKey::from_key(tally_domain::HsmScheme::Rsa3072, &[0xff; 384]).unwrap();
     for (sent, usable) in [("", Some("rsa-3072")), ("rsa-3072-pkcs1", Some("rsa-3072-pkcs1")), ("later", None)] {

@@ -35,7 +35,8 @@ fn receiving_paths_are_added_once_each_and_leave_the_transaction_unchanged() {
         assert_eq!(params.clone().receiving_paths([]).unwrap(), params);
         let with_paths = params.clone().receiving_paths(deposits([9, 7, 9])).unwrap().receiving_paths(deposits([7, 1]));
         let [before, after] = [params, with_paths.unwrap()].map(|params| params.sign(&profile).unwrap());
-        let (before, after) = (before.intent(), after.intent());
+        let before = before.intent();
+        let after = after.intent();
         assert_eq!(after.transaction().unwrap().receiving_paths(), deposits([9, 7, 1]));
         assert_eq!(after.payload_kind().unwrap(), before.payload_kind().unwrap());
         assert_eq!((after.payload(), &after.chain, after.purpose), (before.payload(), &before.chain, before.purpose));
@@ -44,7 +45,8 @@ fn receiving_paths_are_added_once_each_and_leave_the_transaction_unchanged() {
 
 #[test]
 fn a_large_batch_with_the_most_paths_is_detached_and_can_be_stored() {
-    let (profile, batch) = (profile(), RequestParams::sign_evm(key(), "eip155:1", vec![7; 100_000]));
+    let profile = profile();
+    let batch = RequestParams::sign_evm(key(), "eip155:1", vec![7; 100_000]);
     let params = batch.clone().receiving_paths(deposits(0..500)).unwrap();
     let signed = params.clone().sign(&profile).unwrap();
     assert!(signed.intent().detached.is_some());

@@ -33,7 +33,8 @@ fn client_behaviour_matches_the_reason_table() {
         let error = ClientError::Refused(Box::new(refused));
         format!("  \"{}\": [\"{}\", {}]", reason.as_str(), kind(error.exit()), error.is_transient())
     };
-    let (rows, table): (Vec<_>, _) = (Reason::ALL.iter().map(row).collect(), include_str!("../../../reasons.json"));
+    let rows: Vec<_> = Reason::ALL.iter().map(row).collect();
+    let table = include_str!("../../../reasons.json");
     let missing: Vec<_> = rows.iter().filter(|row| !table.contains(*row)).collect();
     assert!(missing.is_empty(), "clients/reasons.json lacks {missing:#?}");
     assert_eq!(table.lines().count(), rows.len() + 2);
@@ -43,8 +44,10 @@ fn client_behaviour_matches_the_reason_table() {
 fn intents_match_the_test_vectors() {
     let profile = Profile::load(&Files::new(&["https://127.0.0.1:7101".into()]).path()).unwrap();
     for vector in vectors("intents") {
-        let (text, number) = (|name: &str| vector[name].as_str().unwrap(), |name: &str| vector[name].as_u64().unwrap());
-        let (key, content) = (KeyName::parse(text("key")).unwrap(), hex::decode(text("content")).unwrap());
+        let text = |name: &str| vector[name].as_str().unwrap();
+        let number = |name: &str| vector[name].as_u64().unwrap();
+        let key = KeyName::parse(text("key")).unwrap();
+        let content = hex::decode(text("content")).unwrap();
         let params = match number("kind") {
             1 => RequestParams::sign_evm(key, text("chain"), content),
             2 => RequestParams::sign_message(key, content),
@@ -71,9 +74,11 @@ fn intents_match_the_test_vectors() {
 async fn calls_match_the_test_vectors() {
     let files = Files::new(&[]);
     for vector in vectors("calls") {
-        let (mut scripts, mut endpoints) = (Vec::new(), Vec::new());
+        let mut scripts = Vec::new();
+        let mut endpoints = Vec::new();
         for node in vector["nodes"].as_array().unwrap() {
-            let (script, reasons) = (Script::default(), node.as_array().into_iter().flatten());
+            let script = Script::default();
+            let reasons = node.as_array().into_iter().flatten();
             // The code is wrong on purpose: the reason decides.
             let refusals = reasons.map(|reason| (Code::Internal, Reason::parse(reason.as_str().unwrap()).unwrap()));
             script.refusals.lock().unwrap().extend(refusals);

@@ -29,7 +29,8 @@ pub fn assert_holds(out: &Path, log: &Log, size: usize) {
 
 #[test]
 fn appended_export_equals_a_full_one_and_is_private() {
-    let (dir, log) = (tempfile::tempdir().unwrap(), Log::new(40));
+    let dir = tempfile::tempdir().unwrap();
+    let log = Log::new(40);
     let out = &dir.path().join("logs");
     prepare(out).unwrap();
     for (size, added) in [(0, 0), (10, 10), (10, 0), (25, 15)] {
@@ -50,7 +51,8 @@ fn appended_export_equals_a_full_one_and_is_private() {
 
 #[test]
 fn interrupted_download_leaves_the_log_intact_and_continues_after_the_last_whole_entry() {
-    let (dir, log) = (tempfile::tempdir().unwrap(), Log::new(40));
+    let dir = tempfile::tempdir().unwrap();
+    let log = Log::new(40);
     let out = dir.path();
     export(out, &log, 10).unwrap();
     drop(stage(out, &log, 30));
@@ -84,7 +86,9 @@ fn interrupted_append_is_cut_back_to_its_checkpoint_without_the_node() {
 
 #[test]
 fn log_that_does_not_extend_the_export_changes_no_evidence() {
-    let (dir, log, rewritten) = (tempfile::tempdir().unwrap(), Log::new(40), Log::rewritten(40, 15));
+    let dir = tempfile::tempdir().unwrap();
+    let log = Log::new(40);
+    let rewritten = Log::rewritten(40, 15);
     let out = dir.path();
     export(out, &log, 20).unwrap();
     for (size, expected) in [(18, Conflict::Shorter { size: 18 }), (20, Conflict::Different), (40, Conflict::Different)]
@@ -108,12 +112,14 @@ fn log_that_does_not_extend_the_export_changes_no_evidence() {
 
 #[test]
 fn running_export_or_audit_excludes_another_export() {
-    let (dir, log) = (tempfile::tempdir().unwrap(), Log::new(20));
+    let dir = tempfile::tempdir().unwrap();
+    let log = Log::new(20);
     let out = dir.path();
     let running = stage(out, &log, 10);
     assert!(matches!(LogExport::open(out, "node-1"), Err(ExportError::Busy { .. })));
     running.commit(&log.checkpoint(10)).unwrap();
-    let (running, audit) = (stage(out, &log, 20), File::open(out.join("node-1/entries.bin")).unwrap());
+    let running = stage(out, &log, 20);
+    let audit = File::open(out.join("node-1/entries.bin")).unwrap();
     audit.try_lock_shared().unwrap();
     assert!(matches!(running.commit(&log.checkpoint(20)), Err(ExportError::Busy { .. })));
     assert_holds(out, &log, 10);

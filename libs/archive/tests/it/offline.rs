@@ -13,7 +13,8 @@ use tempfile::{TempDir, tempdir};
 
 /// The recipient is added last, so these tests also show that a new auditor can read earlier segments.
 fn archived(log: &Log, segments: &[Range<usize>]) -> (TempDir, Archive, OfflineArchive) {
-    let ((dir, archive), key) = (new_archive(), PrivateKey::generate(KeyBits::Development).unwrap());
+    let (dir, archive) = new_archive();
+    let key = PrivateKey::generate(KeyBits::Development).unwrap();
     for entries in segments {
         log.write(&archive, entries.clone()).unwrap();
     }
@@ -57,7 +58,8 @@ fn changed_missing_or_reordered_segment_is_named_and_ends_the_export() {
         |second, third| edit(second, |a| edit(third, |b| std::mem::swap(a, b))),
     ];
     for (suffix, damage) in [".data", ".index", ".seal"].into_iter().flat_map(|suffix| damages.map(|d| (suffix, d))) {
-        let (out, objects) = (tempdir().unwrap(), files(dir.path(), suffix));
+        let out = tempdir().unwrap();
+        let objects = files(dir.path(), suffix);
         let intact: Vec<_> = objects.iter().map(|file| std::fs::read(file).unwrap()).collect();
         damage(&objects[1], &objects[2]);
         let mut problems = offline.catalog().unwrap().problems;
@@ -70,7 +72,8 @@ fn changed_missing_or_reordered_segment_is_named_and_ends_the_export() {
         assert_eq!(extract(&offline, 0, out.path()).unwrap().exported.added, 48);
         assert_holds(out.path(), &log, 64);
     }
-    let (out, seals) = (tempdir().unwrap(), files(dir.path(), ".seal"));
+    let out = tempdir().unwrap();
+    let seals = files(dir.path(), ".seal");
     std::fs::remove_file(&seals[3]).unwrap();
     assert_eq!(offline.catalog().unwrap().unsealed, Some(48..64));
     std::fs::remove_file(&seals[0]).unwrap();
@@ -80,7 +83,8 @@ fn changed_missing_or_reordered_segment_is_named_and_ends_the_export() {
 
 #[test]
 fn restored_log_is_a_second_history_that_cannot_be_mixed_with_the_first() {
-    let (log, restored) = (Log::new(28), Log::rewritten(40, 22));
+    let log = Log::new(28);
+    let restored = Log::rewritten(40, 22);
     let (_dir, archive, offline) = archived(&log, &[0..16, 16..20, 20..25, 25..28]);
     for entries in [20..25, 16..32, 32..40] {
         restored.write(&archive, entries).unwrap();

@@ -47,7 +47,8 @@ impl Storage for Metered {
 
 #[test]
 fn entry_is_read_with_two_small_reads_and_checked_against_the_block_hash() {
-    let ((dir, archive), log) = (new_archive(), Log::new(2048));
+    let (dir, archive) = new_archive();
+    let log = Log::new(2048);
     let id = log.write(&archive, 1024..2048).unwrap();
     assert_eq!(id.root, log.root(1024..2048));
     let storage = Metered::at(dir.path(), 2);
@@ -66,12 +67,16 @@ fn entry_is_read_with_two_small_reads_and_checked_against_the_block_hash() {
 
 #[test]
 fn largest_entries_are_stored_in_bounded_parts() {
-    let ((dir, archive), mut log) = (new_archive(), Log::new(256));
-    (log.0[0], log.0[1], log.0[255]) = (vec![1; (4 << 20) - 1], vec![2; ENTRY_MAX_BYTES], Vec::new());
+    let (dir, archive) = new_archive();
+    let mut log = Log::new(256);
+    log.0[0] = vec![1; (4 << 20) - 1];
+    log.0[1] = vec![2; ENTRY_MAX_BYTES];
+    log.0[255] = Vec::new();
     let id = log.write(&archive, 0..256).unwrap();
     archive.verify(&id).unwrap();
     assert_eq!(files(dir.path(), ".data").len(), 2);
-    let (block, mut read) = (archive.block(&id, 0, &id.root).unwrap(), Vec::new());
+    let block = archive.block(&id, 0, &id.root).unwrap();
+    let mut read = Vec::new();
     while read.len() < 256 {
         read.extend(archive.entries(&block, read.len() as u64..256, 1 << 20).unwrap());
     }
@@ -135,7 +140,8 @@ fn replicas_share_objects_but_restored_logs_and_other_machines_do_not() {
     let (dir, archive) = new_archive();
     let other = testing::archive(Arc::new(Folder::at(dir.path())), 2);
     other.create().unwrap();
-    let (log, restored) = (Log::new(256), Log::rewritten(256, 200));
+    let log = Log::new(256);
+    let restored = Log::rewritten(256, 200);
     std::thread::scope(|scope| {
         for (log, archive) in [(&log, &archive), (&log, &archive), (&restored, &archive), (&log, &other)] {
             scope.spawn(move || archive.verify(&log.write(archive, 0..256).unwrap()).unwrap());
@@ -146,7 +152,9 @@ fn replicas_share_objects_but_restored_logs_and_other_machines_do_not() {
 
 #[test]
 fn empty_or_absent_mount_point_is_unavailable_and_stays_untouched() {
-    let ((_dir, archive), log, empty) = (new_archive(), Log::new(256), tempfile::tempdir().unwrap());
+    let (_dir, archive) = new_archive();
+    let log = Log::new(256);
+    let empty = tempfile::tempdir().unwrap();
     let id = log.write(&archive, 0..256).unwrap();
     let at = |dir: &Path| testing::archive(Arc::new(Folder::at(dir)), 1);
     let absent = at(&empty.path().join("absent"));
@@ -160,7 +168,8 @@ fn empty_or_absent_mount_point_is_unavailable_and_stays_untouched() {
 
 #[test]
 fn segment_is_not_sealed_with_a_checkpoint_of_other_entries() {
-    let ((dir, archive), log) = (new_archive(), Log::new(2));
+    let (dir, archive) = new_archive();
+    let log = Log::new(2);
     for seal in [log.seal(2), Log::rewritten(1, 0).seal(1)] {
         let mut writer = archive.writer(log.frontier(0)).unwrap();
         writer.push(&log.0[0]).unwrap();

@@ -75,7 +75,8 @@ impl<S: HashSource> StoredTree<S> {
             let Some((outer, part)) = outer.zip(hashes.split_off(..blocks.count())) else { return Ok(Err(BadProof)) };
             let mut hash = root(part);
             for sibling in siblings(&leaves, outer.leaves.clone()) {
-                let (is_left, other) = (sibling.start < leaves.start, self.root(sibling)?);
+                let is_left = sibling.start < leaves.start;
+                let other = self.root(sibling)?;
                 hash = if is_left { node_hash(&other, &hash) } else { node_hash(&hash, &other) };
             }
             if hash != outer.root {

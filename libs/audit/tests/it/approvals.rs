@@ -87,7 +87,8 @@ fn permit_that_contradicts_risk_provider_attestations_is_detected() {
 #[test]
 fn approvals_named_in_a_vote_must_be_logged_and_valid_for_that_request() {
     let w = World::new();
-    let (intent, other) = (w.intent(1, NOTES), w.intent(2, NOTES));
+    let intent = w.intent(1, NOTES);
+    let other = w.intent(2, NOTES);
     let both = ["alice", "bob"];
     let good = body(&w, &intent, &both);
     let request = intent.request_id;
@@ -123,7 +124,8 @@ fn approvals_named_in_a_vote_must_be_logged_and_valid_for_that_request() {
 fn rejection_is_final_and_every_decision_must_be_signed_by_its_approver() {
     let w = World::new();
     let intent = w.intent(1, NOTES);
-    let (request, both) = (intent.request_id, ["alice", "bob"]);
+    let request = intent.request_id;
+    let both = ["alice", "bob"];
     let good = log(&w, &intent, approve(&w, &intent, &both), &body(&w, &intent, &both));
     let late = Problem::from(ApprovalProblem::AfterRejection { request, approver: approver("carol") });
     // The log ends with the vote, the release and the signature. Only the last may follow a rejection.
@@ -150,9 +152,12 @@ fn rejection_is_final_and_every_decision_must_be_signed_by_its_approver() {
 fn cancellation_is_final_and_must_come_from_the_client() {
     let w = World::new();
     let intent = w.intent(1, NOTES);
-    let (request, both) = (intent.request_id, ["alice", "bob"]);
+    let request = intent.request_id;
+    let both = ["alice", "bob"];
     let good = log(&w, &intent, approve(&w, &intent, &both), &body(&w, &intent, &both));
-    let (vote, release, done) = (good.len() - 3, good.len() - 2, good.len());
+    let vote = good.len() - 3;
+    let release = good.len() - 2;
+    let done = good.len();
     // A vote or release after the cancellation is a fault. Logging the completed signature is still allowed.
     for (at, found) in [(vote, 2), (release, 1), (done - 1, 0), (done, 0)] {
         let mut log = good.clone();

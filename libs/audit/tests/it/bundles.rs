@@ -56,7 +56,8 @@ fn vote(w: &World, i: usize, previous: u8, n: u8) -> SignedMessage {
 
 fn veto(w: &World, i: usize, n: u8) -> SignedMessage {
     let (key, cert) = &w.boots[i];
-    let (cluster, intent) = (w.roster.cluster.clone(), Digest::of(b"intent"));
+    let cluster = w.roster.cluster.clone();
+    let intent = Digest::of(b"intent");
     BundleVeto { cluster, bundle: name(n), intent, time: UnixMillis(1) }.sign(key, cert)
 }
 
@@ -129,7 +130,8 @@ fn unanimous_bundle_chain_verifies_and_decisions_follow_it() {
         vec![refused_under(1), seen(2, true), voted(&w, 0, 1, 2), activated(&w, &[0, 1, 2], 1, 2), refused_under(2)];
     assert_eq!(problems(&w, 0, good.clone()), []);
     let late = [good, vec![refused_under(1)]].concat();
-    let (bundle, active) = (name(1).digest, name(2).digest);
+    let bundle = name(1).digest;
+    let active = name(2).digest;
     assert_eq!(problems(&w, 0, late), [BundleProblem::DecidedUnderInactive { request: request(1), bundle, active }]);
     let early = vec![refused_under(2)];
     assert!(matches!(problems(&w, 0, early)[..], [BundleProblem::DecidedUnderInactive { .. }]));
@@ -168,7 +170,8 @@ fn s_2_4_a_start_under_another_bundle_is_found() {
             .map_err(|f| f[0].problem.clone())
     };
     assert_eq!(check(again(2)), Ok(()));
-    let (before, now) = (name(2).digest, name(1).digest);
+    let before = name(2).digest;
+    let now = name(1).digest;
     assert_eq!(check(again(1)), Err(Problem::Bundle(BundleProblem::ChangedAtStart { at_stop: before, at_start: now })));
 }
 
@@ -253,7 +256,8 @@ fn a_renewal_gets_no_vote_before_its_start_or_while_a_change_is_pending() {
 #[test]
 fn a_state_is_outdated_once_a_bundle_that_it_lacked_is_known() {
     use crate::support::resumed::{open, run};
-    let (w, storage) = (World::new(), tally_audit_verify::verify::MemoryStorage::default());
+    let w = World::new();
+    let storage = tally_audit_verify::verify::MemoryStorage::default();
     let logs = [w.export(0, [initial_events(&w, 0), vec![seen(3, false)]].concat())];
     assert!(tally_audit_verify::verify::EntryHead::of(&logs[0].entries[2]).is_bundle_event);
     let chains = [1, 2, 3].map(|last| Bundles::from_pinned(name(1).digest, (1..=last).map(|n| facts(&w, n, true))));

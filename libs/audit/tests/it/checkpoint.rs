@@ -59,7 +59,8 @@ fn published_tree_head_verifies_as_a_checkpoint() {
 
 #[test]
 fn checkpoints_verify_only_with_the_identity_key() {
-    let (cluster, node) = (ClusterId::parse("prod").unwrap(), NodeName::parse("node-1").unwrap());
+    let cluster = ClusterId::parse("prod").unwrap();
+    let node = NodeName::parse("node-1").unwrap();
     let name = checkpoint::origin(&cluster, &node);
     assert_eq!(name, "tally/prod/node/node-1");
     for key in [SigningKey::ed25519(&[4; 32]), SigningKey::p256(&[5; 32]).unwrap()] {

@@ -67,7 +67,8 @@ fn signature_list_must_match_the_request_and_the_vote() {
         merkle_root: None,
     };
     let list = [1, 2, 3].map(raw);
-    let (kind, content) = (ContentKind::RawDigests, RawDigest::encode_list(&list));
+    let kind = ContentKind::RawDigests;
+    let content = RawDigest::encode_list(&list);
     let intent = Intent { kind, content, path: DerivationPath::default(), ..w.intent(1, TAP) };
     let voted = voted_digest(&list.each_ref().map(|raw| (&raw.path, raw.digest)));
     let signed = |i: u8| {
@@ -77,7 +78,9 @@ fn signature_list_must_match_the_request_and_the_vote() {
         LoggedSignature { path: raw(i).path, signature, public_key, to_sign: vec![i; 32] }
     };
     let check = |signatures: Vec<_>| {
-        let (request_id, intent_digest, key) = (intent.request_id, intent.digest(), key_name(TAP));
+        let request_id = intent.request_id;
+        let intent_digest = intent.digest();
+        let key = key_name(TAP);
         let entry = EventBody::Completed { tenant: tenant(), request_id, intent_digest, key, signatures };
         problems(&w, &record, &intent, &voted.0, entry)
     };
@@ -97,7 +100,8 @@ fn signature_list_must_match_the_request_and_the_vote() {
 fn outputs_of_taproot_keys_are_children_of_the_certified_key() {
     let w = World::new();
     let mut record = w.record(HOT);
-    (record.name, record.scheme) = (key_name(TAP), Scheme::Taproot);
+    record.name = key_name(TAP);
+    record.scheme = Scheme::Taproot;
     let other = Problem::OtherKey { request: request(1), key: key_name(TAP) };
     let mut path = 0;
     for root in [&[][..], &[9; 32]] {
@@ -129,7 +133,8 @@ fn outputs_of_taproot_keys_are_children_of_the_certified_key() {
 
 /// The secret scalar of a child of an Ed25519 key.
 fn child(root: Scalar, chain_code: [u8; 32], steps: &[u32]) -> Scalar {
-    let (mut secret, mut chain) = (root, chain_code);
+    let mut secret = root;
+    let mut chain = chain_code;
     for step in steps {
         let mut mac = Hmac::<Sha512>::new_from_slice(&chain).unwrap();
         mac.update(EdwardsPoint::mul_base(&secret).compress().as_bytes());
@@ -174,10 +179,13 @@ fn ed25519_child_keys_must_derive_from_the_certified_key() {
 #[test]
 fn a_completed_entry_holds_the_signatures_of_the_largest_sweep_and_no_more() {
     let event = |count| {
-        let (path, to_sign) = (DerivationPath::default(), vec![3; 32]);
+        let path = DerivationPath::default();
+        let to_sign = vec![3; 32];
         let signatures =
             vec![LoggedSignature { path, signature: vec![1; 64], public_key: vec![2; 32], to_sign }; count];
-        let (request_id, intent_digest, key) = (request(1), Digest([4; 32]), key_name(TAP));
+        let request_id = request(1);
+        let intent_digest = Digest([4; 32]);
+        let key = key_name(TAP);
         let body = EventBody::Completed { tenant: tenant(), request_id, intent_digest, key, signatures };
         Event { node: node_name(0), incarnation: Incarnation(1), time: UnixMillis(1), body }
     };

@@ -35,7 +35,8 @@ fn honest_logs_verify_together() {
 #[test]
 fn two_digests_for_one_request_at_two_nodes_are_found() {
     let w = World::new();
-    let (one, mut two) = (w.intent(1, HOT), w.intent(1, HOT));
+    let one = w.intent(1, HOT);
+    let mut two = w.intent(1, HOT);
     two.content = vec![7];
     let at = |i: usize, intent: &Intent, signers: &[usize]| {
         let mut log = vec![w.boot(i), w.key_active(HOT)];

@@ -178,7 +178,8 @@ proptest! {
         put in proptest::collection::vec(any::<u8>(), 0..6),
     ) {
         let entry = all_kinds()[which % all_kinds().len()].to_entry();
-        let (a, b) = (at.index(entry.len()), cut.index(entry.len()));
+        let a = at.index(entry.len());
+        let b = cut.index(entry.len());
         let bad = [&entry[..a.min(b)], &put[..], &entry[a.max(b)..]].concat();
         if let Ok(event) = Event::from_entry(&bad) {
             prop_assert_eq!(event.to_entry(), bad);

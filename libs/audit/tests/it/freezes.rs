@@ -108,15 +108,18 @@ fn an_hsm_key_that_signs_while_it_is_frozen_is_found() {
 #[test]
 fn a_kek_that_is_used_changed_or_destroyed_while_it_is_frozen_is_found() {
     let w = World::new();
-    let (first, at) = (KekNumber::FIRST, UnixMillis(1));
+    let first = KekNumber::FIRST;
+    let at = UnixMillis(1);
     let created = [vec![w.boot(0)], w.kek_creation(0)].concat();
     let scheduled = w.kek_change(99, KekChange::Destroy(first, 0), KekEvent::DestructionScheduled { at });
     let destroyed = |freeze: &FreezeName| {
-        let (kek, freeze) = (key_name(VAULT), freeze.clone());
+        let kek = key_name(VAULT);
+        let freeze = freeze.clone();
         Problem::from(FreezeProblem::DestroyedWhileFrozen { kek, number: first, freeze })
     };
     for scope in [of_key(VAULT), Scope::All] {
-        let (freezes, freeze) = (freezes(&w, 0, 20, &scope), freeze_name(0, 20));
+        let freezes = freezes(&w, 0, 20, &scope);
+        let freeze = freeze_name(0, 20);
         let after = |log: Vec<EventBody>| problems(&w, 0, [created.clone(), freezes.clone(), log].concat());
         assert_eq!(after(w.kek_call(101, generate_data_key(), 1, None)), [used(101, VAULT, &freeze)]);
         assert_eq!(after(w.kek_rotation(102, 2)), [used(102, VAULT, &freeze)]);

@@ -150,7 +150,8 @@ fn quorum_certificate_for_one_kind_of_operation_is_invalid_for_the_other() {
 #[test]
 fn voted_operation_must_match_its_quorum_certificate() {
     let w = World::new();
-    let (good, done) = (body(&w, 1, 0), w.hsm_completed(&message(&w, 1), 7));
+    let good = body(&w, 1, 0);
+    let done = w.hsm_completed(&message(&w, 1), 7);
     let uncertified = [voted(&w, 0, 1, &good), vec![done.clone()]].concat();
     let problem = Problem::Home(HomeProblem::Uncertified { request: request(1) });
     assert_eq!(problems(&w, 0, uncertified), [problem]);

@@ -44,7 +44,8 @@ fn home_node_signs_permitted_requests_without_a_quorum_certificate() {
     assert_eq!(problems(&w, 0, home.clone()), []);
     assert_eq!(together(&w, vec![(0, home.clone()), (1, key_events(&w, 1)), (2, key_events(&w, 2))]), []);
     // An HSM with deterministic nonces returns the same signature for two requests with the same content.
-    let (first, mut again) = (message(&w, 1), message(&w, 3));
+    let first = message(&w, 1);
+    let mut again = message(&w, 3);
     again.content = first.content;
     let same = vec![w.received(&again), w.permitted(&again), w.hsm_completed(&again, 7)];
     assert_eq!(problems(&w, 0, [home.clone(), same].concat()), []);
@@ -81,7 +82,8 @@ fn hsm_signature_needs_a_permit_the_right_key_and_its_home_node() {
 #[test]
 fn a_name_belongs_to_one_key() {
     let w = World::new();
-    let (first, second) = (w.hsm_record(JWT, 0, 7), w.hsm_record(JWT, 1, 8));
+    let first = w.hsm_record(JWT, 0, 7);
+    let second = w.hsm_record(JWT, 1, 8);
     let key = key_name(JWT);
     let pending = |record: &HsmKeyRecord| EventBody::HsmKeyPending { record: record.to_bytes() };
 

@@ -184,7 +184,8 @@ fn kek_is_used_only_on_its_home_node_and_under_its_name() {
 
 #[test]
 fn restore_sets_initial_kek_versions_and_cannot_replace_or_revive_one() {
-    let (w, kek) = (World::new(), key_name(VAULT));
+    let w = World::new();
+    let kek = key_name(VAULT);
     let restored = |key, state| {
         let (id, check_value) = kek_key(key);
         let versions = vec![KekVersion { number: FIRST, id, check_value, state, created_at: UnixMillis(1) }];

@@ -40,7 +40,8 @@ fn body(w: &World, spend: &Spend) -> VoteBody {
 fn log(w: &World, i: usize, requests: &[(&Spend, &[usize])]) -> ExportedLog {
     let mut log = vec![w.boot(i), w.key_active(HOT)];
     for (spend, voters) in requests {
-        let (intent, body) = (w.intent(spend.n, HOT), body(w, spend));
+        let intent = w.intent(spend.n, HOT);
+        let body = body(w, spend);
         log.extend([w.received(&intent), w.permitted(&intent), EventBody::Voted { vote: w.vote(i, &body) }]);
         if i < 2 {
             log.push(w.released(&body, voters, &[spend.n]));
@@ -88,10 +89,8 @@ fn reservation_split_by_an_overlap_is_still_checked_against_later_ones() {
     let first = Spend { n: 1, ranges: &[(0, 50)], at: ISSUED };
     // This overlap splits the first reservation in two. Both remainders must still belong to the first request.
     let middle = Spend { n: 2, ranges: &[(20, 30)], at: ISSUED.plus(1) };
-    let (left, right) = (
-        Spend { n: 3, ranges: &[(19, 20)], at: ISSUED.plus(2) },
-        Spend { n: 4, ranges: &[(30, 31)], at: ISSUED.plus(2) },
-    );
+    let left = Spend { n: 3, ranges: &[(19, 20)], at: ISSUED.plus(2) };
+    let right = Spend { n: 4, ranges: &[(30, 31)], at: ISSUED.plus(2) };
     let problems = found(&w, &[log(&w, 0, &[(&first, ALL), (&middle, ALL), (&left, ALL), (&right, ALL)])]);
     let overlaps: Vec<_> = problems
         .iter()
@@ -169,7 +168,8 @@ fn overlaps_match_a_model_that_tracks_every_unit() {
     for seed in 0..4 {
         let spend = |n: u8| {
             let [from, length, hour, second, ..] = Digest::of(&[seed, n]).0;
-            let (from, at) = (u128::from(from % 60), u64::from(hour % 3) * 3_600_000 + u64::from(second) * 1_000);
+            let from = u128::from(from % 60);
+            let at = u64::from(hour % 3) * 3_600_000 + u64::from(second) * 1_000;
             Spend { n, ranges: vec![(from, from + 1 + u128::from(length % 30))].leak(), at: ISSUED.plus(at) }
         };
         let mut spends: Vec<_> = (1..=24).map(spend).collect();
@@ -180,7 +180,8 @@ fn overlaps_match_a_model_that_tracks_every_unit() {
         let found = found(&w, &[w.sign_log(2, timed.collect())]);
 
         spends.sort_by_key(|spend| (spend.at, spend.n));
-        let (mut latest, mut expected) = ([None::<&Spend>; 100], Vec::new());
+        let mut latest = [None::<&Spend>; 100];
+        let mut expected = Vec::new();
         for spend in &spends {
             let earlier =
                 (spend.ranges[0].0..spend.ranges[0].1).filter_map(|unit| latest[unit as usize].replace(spend));
@@ -200,8 +201,8 @@ fn only_a_voter_that_lost_its_vote_in_an_accepted_restore_is_excused() {
     // The entries of these logs are from the first seconds.
     let lost_at = UnixMillis(1_000);
     for (at, is_accepted, is_excused) in [(lost_at, true, true), (lost_at, false, false), (ISSUED, true, false)] {
-        let (first, second) =
-            (Spend { n: 1, ranges: &[(0, 10)], at }, Spend { n: 2, ranges: &[(9, 11)], at: at.plus(9_000) });
+        let first = Spend { n: 1, ranges: &[(0, 10)], at };
+        let second = Spend { n: 2, ranges: &[(9, 11)], at: at.plus(9_000) };
         let mut restored = vec![w.boot(2), w.key_active(HOT), w.second_boot(2).0];
         restored.extend(is_accepted.then(|| crate::omissions::acceptance(&w, 2)));
         let found = found(&w, &[log(&w, 0, &[(&first, ALL)]), log(&w, 1, &[(&second, ALL)]), w.export(2, restored)]);

@@ -131,7 +131,8 @@ fn proofs_match_the_published_vectors() {
     for (old, new, proof) in CONSISTENCY {
         let proof: Vec<_> = proof.iter().map(|h| digest(h)).collect();
         assert_eq!(consistency_proof(&leaves[..new], old as u64).unwrap(), proof);
-        let (old_root, new_root) = (digest(ROOTS[old - 1]), digest(ROOTS[new - 1]));
+        let old_root = digest(ROOTS[old - 1]);
+        let new_root = digest(ROOTS[new - 1]);
         verify_consistency(old as u64, &old_root, new as u64, &new_root, &proof).unwrap();
     }
 }
@@ -246,7 +247,8 @@ fn frontier_subtrees_partition_the_leaves_and_have_correct_roots() {
         let subtrees = frontier.subtrees();
         let mut next = 0;
         for subtree in &subtrees {
-            let (from, to) = (subtree.leaves.start as usize, subtree.leaves.end as usize);
+            let from = subtree.leaves.start as usize;
+            let to = subtree.leaves.end as usize;
             assert!(from == next && (to - from).is_power_of_two());
             assert_eq!(subtree.root, mth(&leaves[from..to]));
             next = to;

@@ -15,7 +15,8 @@ type Timeline = Vec<(u64, EventBody)>;
 fn timeline(w: &World, i: usize) -> Timeline {
     let mut timeline = vec![(0, w.boot(i)), (1, w.key_active(HOT))];
     for n in [1, 2] {
-        let (at, intent) = (100 * u64::from(n), w.intent(n, HOT));
+        let at = 100 * u64::from(n);
+        let intent = w.intent(n, HOT);
         if i < 2 {
             timeline.extend(w.request_at(i, &intent, &[0, 1]).into_iter().map(|body| (at, body)));
         }

@@ -58,7 +58,8 @@ fn a_new_share_needs_a_permit_to_replace_the_active_epoch() {
 #[test]
 fn a_node_that_only_learns_of_a_key_needs_no_permit() {
     let w = World::new();
-    let (own, peers) = (w.hsm_record("own", 0, 7), w.hsm_record("peers", 1, 8));
+    let own = w.hsm_record("own", 0, 7);
+    let peers = w.hsm_record("peers", 1, 8);
     let entries = [
         w.key_active(HOT),
         w.hsm_active(&own, &[0, 1]),

@@ -45,8 +45,10 @@ fn proof_verifies_under_both_kinds_of_identity_key_and_names_only_its_intent() {
         assert!(verified.request.names(&intent));
         assert!(!verified.request.names(&Intent { note: "another".into(), ..intent.clone() }));
 
-        let (mut other_id, mut other_key) = (verified.request.clone(), verified.request);
-        (other_id.request_id, other_key.key) = (request(2), key_name("cold"));
+        let mut other_id = verified.request.clone();
+        let mut other_key = verified.request;
+        other_id.request_id = request(2);
+        other_key.key = key_name("cold");
         assert!(!other_id.names(&intent) && !other_key.names(&intent));
     }
 }
@@ -66,7 +68,9 @@ fn changing_any_character_or_line_is_detected() {
         }
         let lines: Vec<_> = text.split_inclusive('\n').collect();
         for at in 0..lines.len() - 1 {
-            let (mut removed, mut repeated, mut swapped) = (lines.clone(), lines.clone(), lines.clone());
+            let mut removed = lines.clone();
+            let mut repeated = lines.clone();
+            let mut swapped = lines.clone();
             removed.remove(at);
             repeated.insert(at, lines[at]);
             swapped.swap(at, at + 1);
@@ -81,7 +85,8 @@ fn changing_any_character_or_line_is_detected() {
 #[test]
 fn correctly_signed_checkpoint_does_not_excuse_a_wrong_entry_or_origin() {
     let w = World::new();
-    let (intent, own) = (w.intent(1, HOT), origin(&w, 0).to_string());
+    let intent = w.intent(1, HOT);
+    let own = origin(&w, 0).to_string();
     let entry = |node| w.events(node, vec![w.completed(&intent)])[0].to_entry();
     let mut invalid = w.completed(&intent);
     let EventBody::Completed { signatures, .. } = &mut invalid else { panic!() };
@@ -116,7 +121,8 @@ fn proof_of_a_replaced_machine_verifies_under_the_newer_roster() {
 #[test]
 fn origin_has_one_spelling_and_differs_for_each_restore() {
     let plain = origin(&World::new(), 0);
-    let (first, again) = (RestoreMark::next(None, b"one"), RestoreMark::next(None, b"another"));
+    let first = RestoreMark::next(None, b"one");
+    let again = RestoreMark::next(None, b"another");
     assert!(first != again && first.is_of_entry(&merkle::leaf_hash(b"one")));
     assert!(!again.is_of_entry(&merkle::leaf_hash(b"one")));
     let restore = Some(RestoreMark::next(Some(first), b"later"));

@@ -84,9 +84,11 @@ proptest! {
     fn stored_hashes_give_the_same_proofs_as_all_leaves(
         (a, b) in (position(), position()), upgraded_at in position(), known in position(),
     ) {
-        let (index, size) = (a.min(b), a.max(b) + 1);
+        let index = a.min(b);
+        let size = a.max(b) + 1;
         let known = StoredTree::new(UpgradedAt(0), &Frontier::new()).frontier(known).unwrap();
-        let (tree, all) = (StoredTree::new(UpgradedAt(upgraded_at), &known), leaves(0..size));
+        let tree = StoredTree::new(UpgradedAt(upgraded_at), &known);
+        let all = leaves(0..size);
         prop_assert_eq!(tree.frontier(size).unwrap().root(), merkle::root(all));
         prop_assert_eq!(tree.inclusion(index, size).unwrap(), merkle::inclusion_proof(all, index).unwrap());
         prop_assert_eq!(tree.consistency(index, size).unwrap(), merkle::consistency_proof(all, index).unwrap());
@@ -94,7 +96,9 @@ proptest! {
 
     #[test]
     fn a_proof_over_any_distance_reads_two_blocks_and_few_hashes(a in 0..1_u64 << 40, b in 0..1_u64 << 40) {
-        let (from, size, source) = (a.min(b), a.max(b) + 1, Uniform::default());
+        let from = a.min(b);
+        let size = a.max(b) + 1;
+        let source = Uniform::default();
         let tree = StoredTree::new(&source, &Frontier::new());
         let proof = tree.consistency(from, size).unwrap();
         prop_assert!(source.blocks_read.borrow().len() <= 2 && source.hashes_read.get() <= 4 * 2 * 256);
@@ -108,7 +112,8 @@ proptest! {
     fn changed_or_moved_block_hashes_do_not_match_the_signed_frontier(
         a in 0..SIZE / BLOCK_ENTRIES, b in 0..SIZE / BLOCK_ENTRIES, changed in any::<prop::sample::Index>(),
     ) {
-        let (first, tree) = (a.min(b), StoredTree::new(UpgradedAt(0), &Frontier::new()));
+        let first = a.min(b);
+        let tree = StoredTree::new(UpgradedAt(0), &Frontier::new());
         let mut hashes = UpgradedAt(0).stored_hashes(1, first..a.max(b) + 1).unwrap().unwrap();
         prop_assert_eq!(tree.verify_blocks(&LOG.frontier, first, &hashes).unwrap(), Ok(()));
         prop_assert_eq!(tree.verify_blocks(&LOG.frontier, first + 1, &hashes).unwrap(), Err(BadProof));

@@ -40,13 +40,15 @@ fn an_entry_that_would_decode_to_too_much_memory_is_a_finding() {
 
 #[test]
 fn requests_pending_approval_are_counted_separately_from_denials() {
-    let (w, storage) = (World::new(), MemoryStorage::default());
+    let w = World::new();
+    let storage = MemoryStorage::default();
     let refused = [Reason::ApprovalsRequired, Reason::PolicyDenied, Reason::ApprovalsRequired].map(|reason| {
         let verdict =
             Verdict::Refused { reason: reason.as_str().into(), rule: String::new(), condition: String::new() };
         decided(&w.intent(1, HOT), verdict)
     });
-    let (trusted, logs) = ((&w.roster).into(), [w.export(0, [&[w.boot(0)], &refused[..]].concat())]);
+    let trusted = (&w.roster).into();
+    let logs = [w.export(0, [&[w.boot(0)], &refused[..]].concat())];
     let verified = run(&trusted, &storage, &logs, usize::MAX).conclude(Coverage::Partial, 0, &|_, _| None);
     assert_eq!(
         verified.unwrap().unwrap().logs[0].counts,
@@ -56,10 +58,12 @@ fn requests_pending_approval_are_counted_separately_from_denials() {
 
 #[test]
 fn a_log_that_ends_early_is_a_finding_only_beyond_the_tolerance_and_until_it_catches_up() {
-    let (w, storage) = (World::new(), MemoryStorage::default());
+    let w = World::new();
+    let storage = MemoryStorage::default();
     let mut events = w.events(0, w.honest(0));
     events.last_mut().unwrap().time = UnixMillis(5 * EXPORT_SLACK_MS);
-    let (trusted, first) = ((&w.roster).into(), w.sign_log(0, events.iter().map(Event::to_entry).collect()));
+    let trusted = (&w.roster).into();
+    let first = w.sign_log(0, events.iter().map(Event::to_entry).collect());
     let uneven = [first.clone(), w.export(1, vec![w.boot(1)])];
     run(&trusted, &storage, &uneven, usize::MAX);
     let audit = |logs: &[ExportedLog], tolerance| {
@@ -101,7 +105,8 @@ impl Storage for Failing {
 #[test]
 fn any_failure_of_the_storage_is_an_error_and_never_a_result() {
     let w = World::new();
-    let (trusted, log) = (TrustedInputs::from(&w.roster), w.export(0, w.honest(0)));
+    let trusted = TrustedInputs::from(&w.roster);
+    let log = w.export(0, w.honest(0));
     for operations in 0.. {
         let storage = Failing { storage: MemoryStorage::default(), operations_left: Cell::new(operations) };
         let mut verifier = Verifier::new(&trusted, &storage);

@@ -326,7 +326,8 @@ fn s_3_13_nonce_reuse_within_one_request_is_detected() {
     let scalar =
         |bytes: &[u8]| <k256::Scalar as Reduce<k256::FieldBytes>>::reduce(&k256::FieldBytes::try_from(bytes).unwrap());
     let d = *w.child(&intent.path).private_key().as_nonzero_scalar().as_ref();
-    let (r, s) = (*first.r().as_ref(), *first.s().as_ref());
+    let r = *first.r().as_ref();
+    let s = *first.s().as_ref();
     let k = (scalar(&to_sign) + r * d) * s.invert().unwrap();
     let again = (scalar(&other) + r * d) * k.invert().unwrap();
     let reused = k256::ecdsa::Signature::from_scalars(r, again).unwrap().normalize_s();

@@ -169,7 +169,8 @@ fn an_older_checkpoint_is_kept_until_a_newer_one_has_all_its_cosigners() {
 
 #[test]
 fn a_time_stamp_of_openssl_needs_the_right_status_imprint_and_nonce() {
-    let (data, time) = (COSIGNED.as_bytes(), UnixMillis(1_798_480_922_167));
+    let data = COSIGNED.as_bytes();
+    let time = UnixMillis(1_798_480_922_167);
     let request = Request::new(data, 4);
     assert_eq!((request.to_der().len(), request.check(TIMESTAMP)), (69, Ok(time)));
     assert_eq!(timestamp::stated_time(TIMESTAMP, data), Ok(time));

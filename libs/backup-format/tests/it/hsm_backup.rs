@@ -24,14 +24,17 @@ fn sealed(draft: Draft) -> Backup {
 
 /// A manifest in the name of machine 1, whose boot key the identity `by` has certified.
 fn signed(by: u8) -> Backup {
-    let (cluster, node, boot) = ("c".parse().unwrap(), "n".parse().unwrap(), identity(9));
+    let cluster = "c".parse().unwrap();
+    let node = "n".parse().unwrap();
+    let boot = identity(9);
     let cert = BootCert { cluster, node, incarnation: Incarnation(1), boot_key: boot.verifying_key() };
     sealed(machine(1).manifest_draft(&manifest(), &boot, &identity(by).seal(PAYLOAD_TYPE, cert.to_bytes())))
 }
 
 #[test]
 fn manifest_verifies_only_as_signed_by_its_machine() {
-    let (good, mut rng) = (signed(1), rng(1));
+    let good = signed(1);
+    let mut rng = rng(1);
     assert_eq!(Manifest::verify(&good), Ok((machine(1), manifest())));
     assert!(machine(1).matches_label(&good.label) && !machine(2).matches_label(&good.label));
     let mut forged = signed(2);
@@ -41,7 +44,8 @@ fn manifest_verifies_only_as_signed_by_its_machine() {
 
     let bytes = good.hex_field("manifest").unwrap();
     for at in 0..bytes.len() {
-        let (mut changed, mut bytes) = (good.clone(), bytes.clone());
+        let mut changed = good.clone();
+        let mut bytes = bytes.clone();
         bytes[at] ^= rng.random_range(1..=255);
         changed.fields.insert("manifest".into(), hex::encode(bytes));
         // DSSE does not sign the key ID hint, so some changes have no effect.
@@ -51,7 +55,8 @@ fn manifest_verifies_only_as_signed_by_its_machine() {
 
 #[test]
 fn invalid_key_bytes_are_reported_as_damaged_and_a_wrong_file_as_missing() {
-    let (name, mut rng) = ("cards".parse().unwrap(), rng(2));
+    let name = "cards".parse().unwrap();
+    let mut rng = rng(2);
     for length in 0..100 {
         let secret = SecretBytes::new((0..length).map(|_| rng.random_range(0..64)).collect());
         let file = sealed(Draft { label: machine(1).manifest_label(), fields: [].into(), wrapped: vec![], secret });

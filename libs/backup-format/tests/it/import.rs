@@ -14,9 +14,11 @@ fn node(i: usize) -> NodeName {
 /// The one-time key of node `i` for this name, with `KEYS[key]`.
 fn one_time_key(name: &str, i: usize, key: usize) -> OneTimeKey {
     let spec = KeySpec { scheme: Scheme::Ed25519, threshold: Threshold::new(2, 2).unwrap(), purpose: Purpose::Message };
-    let (cluster, tenant) = ("test".parse().unwrap(), "acme".parse().unwrap());
+    let cluster = "test".parse().unwrap();
+    let tenant = "acme".parse().unwrap();
     let target = ImportTarget::new(cluster, tenant, name.parse().unwrap(), spec, vec![node(0), node(1)]).unwrap();
-    let (spki, boot_key) = (KEYS[key].public().spki().to_vec(), SigningKey::ed25519(&[1; 32]));
+    let spki = KEYS[key].public().spki().to_vec();
+    let boot_key = SigningKey::ed25519(&[1; 32]);
     OneTimeKey::sign(target, node(i), spki, UnixMillis(1), &boot_key, &Envelope::default())
 }
 
@@ -91,8 +93,10 @@ fn every_one_time_key_must_be_confirmed_by_its_id() {
 
 #[test]
 fn files_survive_other_editors_and_damage_is_detected() {
-    let (file, request) = (split_file(), request());
-    let (text, request_text) = (file.to_text(), request.to_text());
+    let file = split_file();
+    let request = request();
+    let text = file.to_text();
+    let request_text = request.to_text();
     assert_eq!(ImportRequest::parse(request_text.as_bytes()), Ok(request));
     let windows = format!("\u{feff}See below.\n\n{text}").replace('\n', " \r\n");
     let utf16: Vec<_> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();

@@ -34,7 +34,9 @@ fn unlocked(key: &RecoveryKey, share_texts: &[&String]) -> Result<Digest, Recove
 }
 
 fn backup() -> Backup {
-    let (cluster, node, key) = ("c".parse().unwrap(), "n".parse().unwrap(), KEYS[0].public());
+    let cluster = "c".parse().unwrap();
+    let node = "n".parse().unwrap();
+    let key = KEYS[0].public();
     let draft = Draft {
         label: Label { kind: BackupKind::Kek, cluster, node, name: "../k".into(), version: 2, id: Digest([1; 32]) },
         fields: [("a".into(), "b: c".into()), ("empty".into(), String::new())].into(),
@@ -64,7 +66,9 @@ fn any_three_of_five_recovery_shares_unlock_but_two_do_not() {
 
 #[test]
 fn error_identifies_a_foreign_recovery_share() {
-    let ((key, own), (_, others), (_, forged)) = (ceremony(0, 1), ceremony(1, 1), ceremony(0, 2));
+    let (key, own) = ceremony(0, 1);
+    let (_, others) = ceremony(1, 1);
+    let (_, forged) = ceremony(0, 2);
     let with = |third| unlocked(&key, &[&own[0], &own[1], third]).unwrap_err();
     assert!(matches!(with(&others[3]), RecoveryShareOfOtherKey { number: 4, .. }));
     assert_eq!(
@@ -77,7 +81,8 @@ fn error_identifies_a_foreign_recovery_share() {
 fn typo_is_located_by_group_and_handwriting_variants_are_accepted() {
     let (key, share_texts) = ceremony(0, 1);
     for group in 1..=11 {
-        let (mut typed, at) = (share_texts[0].clone().into_bytes(), 4 + 7 * group + group % 6);
+        let mut typed = share_texts[0].clone().into_bytes();
+        let at = 4 + 7 * group + group % 6;
         typed[at] = if typed[at] == b'q' { b'p' } else { b'q' };
         assert_eq!(RecoveryShare::parse(&typed).err(), Some(RecoveryShareMistyped { group: Some(group) }));
         typed.remove(at);
@@ -111,7 +116,8 @@ fn backup_decrypts_only_with_its_key_and_only_if_unmodified() {
 
 #[test]
 fn grant_decrypts_its_files_for_one_machine_only() {
-    let (granted, mut grant) = (backup(), Grant::new(KEYS[0].id()));
+    let granted = backup();
+    let mut grant = Grant::new(KEYS[0].id());
     grant.add(&granted, &KEYS[0]).unwrap();
     let draft = grant.to_draft(granted.label.cluster.clone(), granted.label.node.clone());
     let file = Backup::seal(draft, KEYS[1].public(), UnixMillis(8), &mut rng(1)).unwrap();
@@ -124,9 +130,12 @@ fn grant_decrypts_its_files_for_one_machine_only() {
 
 #[test]
 fn a_damaged_file_is_refused_or_reads_as_before() {
-    let (backup, (key, share_texts), mut rng) = (backup(), ceremony(0, 1), rng(9));
+    let backup = backup();
+    let (key, share_texts) = ceremony(0, 1);
+    let mut rng = rng(9);
     let mut damage = |text: &str| {
-        let (mut bytes, at) = (text.as_bytes().to_vec(), rng.random_range(0..text.len()));
+        let mut bytes = text.as_bytes().to_vec();
+        let at = rng.random_range(0..text.len());
         match rng.random_range(0..4) {
             0 => bytes[at] ^= 1 << rng.random_range(0..8),
             1 => bytes.insert(at, rng.random()),

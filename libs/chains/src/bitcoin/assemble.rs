@@ -34,7 +34,9 @@ pub(crate) fn assemble(content: &[u8], produced: &[ProducedSignature<'_>]) -> Re
     for one in produced {
         by_signed_bytes.entry(one.signed_bytes).or_default().push(one);
     }
-    let (mut tx, mut records, mut is_final) = (psbt.tx.clone(), Vec::new(), true);
+    let mut tx = psbt.tx.clone();
+    let mut records = Vec::new();
+    let mut is_final = true;
     for (coin, input) in coins.iter().zip(&mut tx.input) {
         // An anchor is final with its empty script and witness.
         let Some(coin) = coin else {

@@ -62,7 +62,8 @@ impl<'c, 'a, 'w> ChangeDetector<'c, 'a, 'w> {
         receivers: &'c Receivers<'w>,
         global: &Map<'_>,
     ) -> Self {
-        let (mut spent_addresses, mut spent_types) = (BTreeMap::new(), Vec::new());
+        let mut spent_addresses = BTreeMap::new();
+        let mut spent_types = Vec::new();
         for input in inputs {
             spent_addresses.entry(input.coin.output.script_pubkey.as_script()).or_insert(input);
             let kind = if let Lock::Single(kind) = input.coin.lock { Some(kind) } else { None };
@@ -88,7 +89,9 @@ impl<'c, 'a, 'w> ChangeDetector<'c, 'a, 'w> {
             // The client has named the path, so it does not expect change.
             return self.single_key(path, kind, false).map(|(destination, _)| (destination, None));
         }
-        let (mut our_keys, mut is_marked_as_ours, mut stated) = (Vec::new(), false, None);
+        let mut our_keys = Vec::new();
+        let mut is_marked_as_ours = false;
+        let mut stated = None;
         for hint in hints(map, output::BIP32_DERIVATION, output::TAP_BIP32_DERIVATION) {
             let found = self.keys.find(&hint)?;
             is_marked_as_ours |= found.is_some() || self.keys.has_our_fingerprint(&hint)?;
@@ -123,8 +126,10 @@ impl<'c, 'a, 'w> ChangeDetector<'c, 'a, 'w> {
 
     /// Classifies an output that pays one of our keys alone. `is_reused` means that an input has the same address.
     fn single_key(&self, path: &DerivationPath, kind: AddressType, is_reused: bool) -> Result<Classified, PsbtFault> {
-        let (wallet, is_new_edition) = (self.keys.wallet, self.edition >= Edition::Three);
-        let (owned, account) = (|| path.clone(), || wallet.account.clone());
+        let wallet = self.keys.wallet;
+        let is_new_edition = self.edition >= Edition::Three;
+        let owned = || path.clone();
+        let account = || wallet.account.clone();
         let Some(steps) = path.steps().strip_prefix(wallet.account.steps()) else {
             let remark = Remark::OtherAccount { path: owned(), account: account() };
             return Ok((Destination::Payment(is_new_edition.then(owned)), Some(remark)));

@@ -113,9 +113,10 @@ impl Sighashes<'_> {
         redeem: &[u8],
         has_sighash_byte: bool,
     ) -> Option<Digest> {
-        let (cache, TxOut { value, script_pubkey }) = (&mut self.cache, output);
-        let (ecdsa, taproot) =
-            (EcdsaSighashType::All, if has_sighash_byte { TapSighashType::All } else { TapSighashType::Default });
+        let cache = &mut self.cache;
+        let TxOut { value, script_pubkey } = output;
+        let ecdsa = EcdsaSighashType::All;
+        let taproot = if has_sighash_byte { TapSighashType::All } else { TapSighashType::Default };
         let script = match lock {
             Lock::Multisig(multisig) => multisig.script,
             Lock::Single(AddressType::P2shP2wpkh) => Script::from_bytes(redeem),

@@ -80,7 +80,8 @@ pub(super) struct KeyDeriver<'w> {
 impl<'w> KeyDeriver<'w> {
     pub(super) fn new(wallet: &'w Wallet, edition: Edition) -> Option<Self> {
         let steps_max = if edition < Edition::Three { EDITION_TWO_STEPS_MAX } else { STEPS_MAX };
-        let (secp, children) = (Secp256k1::verification_only(), BTreeMap::new());
+        let secp = Secp256k1::verification_only();
+        let children = BTreeMap::new();
         Some(Self { wallet, secp, root: root(wallet)?, children, steps_max })
     }
 
@@ -124,7 +125,8 @@ impl<'w> KeyDeriver<'w> {
     /// Finds the path at which our root derives the hint's key. The wallet may count steps from the root or from the
     /// account, or put a made-up origin before the branch and index.
     pub(super) fn find(&mut self, hint: &KeyOriginHint<'_>) -> Result<Option<(DerivationPath, PublicKey)>, PsbtFault> {
-        let (account, steps) = (self.wallet.account.steps(), hint.steps.as_slice());
+        let account = self.wallet.account.steps();
+        let steps = hint.steps.as_slice();
         let last_two = steps.last_chunk::<2>().map_or(steps, |two| two);
         for steps in [steps.to_vec(), [account, steps].concat(), [account, last_two].concat()] {
             let Ok(path) = DerivationPath::new(steps) else { continue };

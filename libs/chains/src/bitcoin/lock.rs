@@ -43,7 +43,8 @@ impl<'a> Lock<'a> {
         redeem: Option<&'a [u8]>,
         witness: Option<&'a [u8]>,
     ) -> Result<Self, PsbtFault> {
-        let (redeem, witness) = (redeem.map(Script::from_bytes), witness.map(Script::from_bytes));
+        let redeem = redeem.map(Script::from_bytes);
+        let witness = witness.map(Script::from_bytes);
         let hashes_to = |script: Option<&'a Script>, hash: fn(&Script) -> ScriptBuf, outer: &Script| {
             script.filter(|script| *hash(script) == *outer).ok_or(PsbtFault::ScriptMismatch)
         };
@@ -79,7 +80,8 @@ impl<'a> Lock<'a> {
                 Instruction::PushBytes(key) if key.len() == 33 => Some(key.as_bytes()),
                 _ => None,
             };
-            let (needed, key_count): (usize, usize) = (count(needed)?, count(key_count)?);
+            let needed: usize = count(needed)?;
+            let key_count: usize = count(key_count)?;
             let keys: Vec<_> = keys.iter().map(key).collect::<Option<_>>()?;
             (key_count == keys.len() && (1..=key_count).contains(&needed)).then_some(Multisig {
                 wrap,

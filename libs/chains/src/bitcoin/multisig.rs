@@ -90,7 +90,8 @@ impl<'c, 'a> InputWallet<'c, 'a> {
     }
 
     fn compare_inputs(&self, keys: &mut KeyDeriver<'_>, first: &MultisigWallet) -> Result<Agreement, PsbtFault> {
-        let (mut all_sorted, mut same_order) = (true, true);
+        let mut all_sorted = true;
+        let mut same_order = true;
         for input in self.inputs {
             let Some(other) = self.identify_input(keys, input)?.filter(|other| other.is_same_wallet(first)) else {
                 return Ok(Agreement::Mixed);
@@ -129,7 +130,9 @@ impl<'c, 'a> InputWallet<'c, 'a> {
         }
         let cosigner = |key: &&[u8]| children.iter().position(|child| child.is_some_and(|child| child == **key));
         let cosigners = multisig.keys.iter().map(cosigner).collect::<Option<_>>();
-        let (wrap, needed, is_sorted) = (multisig.wrap, multisig.needed, multisig.keys.is_sorted());
+        let wrap = multisig.wrap;
+        let needed = multisig.needed;
+        let is_sorted = multisig.keys.is_sorted();
         Ok(cosigners.map(|cosigners| MultisigWallet { wrap, needed, cosigners, is_sorted }))
     }
 }

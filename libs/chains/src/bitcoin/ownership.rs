@@ -85,7 +85,8 @@ pub(super) fn signing_paths(
     coin: &Coin<'_>,
     map: &Map<'_>,
 ) -> Result<Vec<DerivationPath>, PsbtFault> {
-    let (wallet, is_taproot) = (keys.wallet, coin.lock == Lock::Single(AddressType::P2tr));
+    let wallet = keys.wallet;
+    let is_taproot = coin.lock == Lock::Single(AddressType::P2tr);
     if is_taproot != (wallet.scheme == Scheme::Taproot) {
         return Err(PsbtFault::Foreign(ForeignCoin::Scheme { scheme: wallet.scheme }));
     }
@@ -93,7 +94,8 @@ pub(super) fn signing_paths(
     for hint in input_hints(map) {
         stated.extend(keys.find(&hint)?);
     }
-    let (mut paths, mut outside) = (Vec::new(), None);
+    let mut paths = Vec::new();
+    let mut outside = None;
     for (path, _) in stated.iter().chain(&keys.account()?).filter(|(_, key)| coin.is_spendable_by(key)) {
         if !path.steps().starts_with(wallet.account.steps()) {
             outside = Some(path.clone());

@@ -27,7 +27,8 @@ pub(crate) fn decode(wallet: &Wallet, network: ExactNetwork, content: &[u8]) -> 
     let kind = AddressType::default_for(wallet.scheme);
     let key = child(wallet, &wallet.account).ok_or(ChainError::PublicKey)?;
     let digest = digest(kind.script(&key), content).ok_or(ChainError::PublicKey)?;
-    let (address, message) = (address(&key.serialize(), kind, network)?, message::facts(Edition::Two, content));
+    let address = address(&key.serialize(), kind, network)?;
+    let message = message::facts(Edition::Two, content);
     let facts = Facts::AddressProof(AddressProof { network, address, message, is_bip137: false });
     Ok(Decoded { facts, jobs: ToSign::Digest(digest).into(), account_nonce: None })
 }

@@ -19,7 +19,8 @@ pub(super) struct Receivers<'a> {
 impl<'a> Receivers<'a> {
     /// Derives every address type of the key's scheme at each receiving path.
     pub(super) fn derive(context: Context<'a>, keys: &mut KeyDeriver<'_>) -> Result<Self, ChainError> {
-        let (wallet, is_hsm) = (context.wallet, context.wallet.chain_code.is_none());
+        let wallet = context.wallet;
+        let is_hsm = context.wallet.chain_code.is_none();
         // The addresses of an HSM key have no path that a wallet could state.
         let only_key = (is_hsm && context.edition >= Edition::Three).then_some(&wallet.account);
         let mut scripts = BTreeMap::new();

@@ -72,7 +72,8 @@ fn with_placeholder_signatures(psbt: &Psbt<'_>, prevouts: &[Prevout]) -> Result<
             Lock::Single(_) => (1, ECDSA_BYTES),
             Lock::Multisig(multisig) => (multisig.needed, ECDSA_BYTES),
         };
-        let (redeem, signature) = (map.get(input::REDEEM_SCRIPT).unwrap_or_default(), vec![0; bytes]);
+        let redeem = map.get(input::REDEEM_SCRIPT).unwrap_or_default();
+        let signature = vec![0; bytes];
         lock.unlock(spends, redeem, &vec![(&[0; 33][..], signature.as_slice()); count]);
     }
     Ok(tx)
@@ -91,7 +92,8 @@ fn check_weight(tx: &Transaction, max: u64, what: Phrase) -> Result<u64, PsbtFau
         total += weight_of(input);
         total <= max
     });
-    let (fit, virtual_bytes) = (fitting.count(), weight.to_vbytes_ceil());
+    let fit = fitting.count();
+    let virtual_bytes = weight.to_vbytes_ceil();
     Err(PsbtFault::TooHeavy { virtual_bytes, max: max / 4, what, inputs: tx.input.len(), fit })
 }
 
@@ -117,7 +119,8 @@ impl DustCheck {
         if !is_dust(output) {
             return Ok(());
         }
-        let (amount, min) = (output.value.to_sat(), output.script_pubkey.minimal_non_dust().to_sat());
+        let amount = output.value.to_sat();
+        let min = output.script_pubkey.minimal_non_dust().to_sat();
         if self.fee > 0 || std::mem::replace(&mut self.has_dust, true) {
             return Err(PsbtFault::Dust { amount, min });
         }

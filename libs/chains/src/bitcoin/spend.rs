@@ -35,7 +35,8 @@ pub(crate) fn decode(context: Context<'_>, content: &[u8]) -> Result<Decoded, Ch
     };
     let coins = coin::read(edition, &psbt, &prevouts)?;
     let (inputs, jobs) = own_inputs(&mut keys, &psbt, &prevouts, &coins)?;
-    let (fee, terms) = (fee(&psbt, &prevouts)?, terms(&psbt, &prevouts, &inputs)?);
+    let fee = fee(&psbt, &prevouts)?;
+    let terms = terms(&psbt, &prevouts, &inputs)?;
     let (payouts, retained, memos, hints) = Default::default();
     let facts =
         SpendFacts { network, payouts, retained, fee, fee_rate: fee.div_ceil(virtual_bytes?), memos, hints, terms };
@@ -73,7 +74,8 @@ fn own_inputs<'c, 'a>(
     prevouts: &[Prevout],
     coins: &'c [Option<Coin<'a>>],
 ) -> Result<(Vec<OwnedInput<'c, 'a>>, Vec<Job>), BadPsbt> {
-    let (mut inputs, mut jobs) = (Vec::new(), Vec::new());
+    let mut inputs = Vec::new();
+    let mut jobs = Vec::new();
     for (index, ((coin, map), prevout)) in coins.iter().zip(&psbt.inputs).zip(prevouts).enumerate() {
         let at_input = |fault: PsbtFault| fault.at(PsbtPart::Input(index));
         if let Some(coin) = coin {
@@ -134,7 +136,9 @@ impl Outputs<'_, '_, '_> {
 
     /// Returns `false` if the output's script has no address, which makes the transaction opaque.
     fn add(&mut self, index: usize, output: &TxOut, map: &Map<'_>) -> Result<bool, PsbtFault> {
-        let (script, amount, facts) = (&output.script_pubkey, output.value.to_sat(), &mut self.facts);
+        let script = &output.script_pubkey;
+        let amount = output.value.to_sat();
+        let facts = &mut self.facts;
         if script.is_op_return() {
             facts.memos.push(op_return_data(script));
             return if amount == 0 { Ok(true) } else { Err(PsbtFault::Burn { amount }) };

@@ -130,7 +130,9 @@ impl<'a> Reader<'a> {
     fn finish(self, result: Result<(), String>) -> Batch {
         let Self { chain, nonce, fee_max, payer, attribution, contracts, calls } = self;
         let facts = |Effects { method, movements, allowances }| {
-            let (chain, method, attribution) = (chain.into(), method.into(), attribution.clone());
+            let chain = chain.into();
+            let method = method.into();
+            let attribution = attribution.clone();
             let mut call = TransactionFacts { chain, method, movements, allowances, fee_max, nonce, attribution };
             payer.into_iter().for_each(|payer| set_payer(&mut call, payer));
             call

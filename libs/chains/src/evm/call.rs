@@ -248,8 +248,9 @@ pub(super) fn new_movement(asset: AssetRef, amount: Amount, from: Option<Address
 
 /// A default allowance: zero, granted by the key itself, with no expiry. Callers override the fields that differ.
 fn default_allowance(registry_contract: Address, asset: AssetRef, spender: Address) -> Allowance {
-    let (zero_cap, registry_contract, spender) =
-        (AllowanceCap::UpTo(Amount::from(0)), lower_hex(registry_contract), lower_hex(spender));
+    let zero_cap = AllowanceCap::UpTo(Amount::from(0));
+    let registry_contract = lower_hex(registry_contract);
+    let spender = lower_hex(spender);
     Allowance {
         asset,
         cap: zero_cap,

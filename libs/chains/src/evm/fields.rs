@@ -100,16 +100,21 @@ pub fn eip1559_unsigned(fields: &Eip1559) -> Vec<u8> {
 
 /// The unsigned payload with these fields: what [`crate::decode`] reads.
 pub fn evm_unsigned(fields: &EvmFields) -> Vec<u8> {
-    let (chain_id, nonce, gas_limit) = (fields.chain_id, fields.nonce, fields.gas_limit);
+    let chain_id = fields.chain_id;
+    let nonce = fields.nonce;
+    let gas_limit = fields.gas_limit;
     let to = fields.to.map_or(TxKind::Create, |to| TxKind::Call(Address::from(to)));
-    let (value, input) = (U256::from_be_bytes(fields.value.0), fields.input.clone().into());
+    let value = U256::from_be_bytes(fields.value.0);
+    let input = fields.input.clone().into();
     let tx = match &fields.fees {
         EvmFees::Legacy { gas_price } => {
-            let (chain_id, gas_price) = (Some(chain_id), *gas_price);
+            let chain_id = Some(chain_id);
+            let gas_price = *gas_price;
             UnsignedTransaction::Legacy(TxLegacy { chain_id, nonce, gas_price, gas_limit, to, value, input })
         }
         EvmFees::AccessList { gas_price, access_list } => {
-            let (gas_price, access_list) = (*gas_price, list(access_list));
+            let gas_price = *gas_price;
+            let access_list = list(access_list);
             UnsignedTransaction::AccessList(TxEip2930 {
                 chain_id,
                 nonce,

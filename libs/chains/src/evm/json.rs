@@ -170,8 +170,10 @@ fn fees(tx: &mut Members, chain_id: Option<u64>) -> Option<EvmFees> {
             EvmFees::AccessList { gas_price, access_list }
         });
     }
-    let (fee, tip) = (tx.require(fee, "maxFeePerGas"), tx.require(tip, "maxPriorityFeePerGas"));
-    let (max_fee_per_gas, max_priority_fee_per_gas) = (fee?, tip?);
+    let fee = tx.require(fee, "maxFeePerGas");
+    let tip = tx.require(tip, "maxPriorityFeePerGas");
+    let max_fee_per_gas = fee?;
+    let max_priority_fee_per_gas = tip?;
     if max_priority_fee_per_gas > max_fee_per_gas {
         tx.record_error(Bad::Tip);
     }

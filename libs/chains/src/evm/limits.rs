@@ -24,7 +24,8 @@ pub(crate) fn check_gas_limit(edition: Edition, kind: PayloadKind, content: &[u8
         return Ok(());
     }
     let tx = UnsignedTransaction::parse(content)?;
-    let (chain_id, gas_limit) = (tx.chain_id()?, tx.common_fields().gas_limit);
+    let chain_id = tx.chain_id()?;
+    let gas_limit = tx.common_fields().gas_limit;
     if gas_limit > GAS_LIMIT_MAX && CAPPED_CHAINS.contains(&chain_id) {
         return Err(ChainError::GasLimit { gas_limit, chain_id });
     }

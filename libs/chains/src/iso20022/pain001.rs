@@ -136,7 +136,8 @@ impl Totals {
         }
         match &self.sum {
             Some(sum) if sum.minor_units(currency.decimals()) != Some(added) => {
-                let (stated, added) = (sum.source_text.clone(), currency.format_amount(&Amount::from(added)));
+                let stated = sum.source_text.clone();
+                let added = currency.format_amount(&Amount::from(added));
                 Err(Fault::Sum { within: within(), stated, added }.at(self.line))
             }
             _ => Ok(()),

@@ -87,7 +87,8 @@ pub(super) fn read(content: &[u8]) -> Result<Element, BadPayment> {
     }
     let mut reader = Reader::from_str(&text);
     let mut tree = TreeBuilder::default();
-    let (mut line, mut previous_offset) = (1, 0);
+    let mut line = 1;
+    let mut previous_offset = 0;
     loop {
         let offset = usize::try_from(reader.buffer_position()).unwrap_or(text.len());
         line += newlines(text.as_bytes().get(previous_offset..offset));

@@ -89,8 +89,8 @@ pub(super) fn associated_account(owner: &Key, mint: &Key, program: &Key) -> Opti
 /// Derives the child key at a path (docs/concepts/keys.md, "Children"). Signers derive it with separate code, and a
 /// signature is inserted into a transaction only under the key that this function returns.
 pub(crate) fn child(wallet: &Wallet, path: &DerivationPath) -> Option<Key> {
-    let (mut key, mut chain_code) =
-        (Key::try_from(wallet.public_key.as_slice()).ok()?, wallet.chain_code.map(|code| code.0));
+    let mut key = Key::try_from(wallet.public_key.as_slice()).ok()?;
+    let mut chain_code = wallet.chain_code.map(|code| code.0);
     for step in path.steps() {
         let mac = Hmac::<Sha512>::new_from_slice(&chain_code?).ok()?.chain_update(key).chain_update(step.to_be_bytes());
         let output: [u8; 64] = mac.finalize().into_bytes().into();

@@ -89,7 +89,9 @@ impl Call<'_> {
 
 /// Decodes an instruction, or returns `None` if it is not understood. `accounts` are the instruction's accounts.
 pub(super) fn read<'a>(edition: Edition, instruction: &Instruction<'a>, accounts: &[Key]) -> Option<Call<'a>> {
-    let (program, data, is_third) = (*instruction.program, instruction.data, edition >= Edition::Three);
+    let program = *instruction.program;
+    let data = instruction.data;
+    let is_third = edition >= Edition::Three;
     let is_token_program = |program: Key| program == TOKEN || (is_third && program == TOKEN_2022);
     match program {
         SYSTEM => system(accounts, data),

@@ -87,7 +87,8 @@ impl Reader<'_> {
                 (self.unless_ours(self.bytes(0), "OtherAuthority"), Some(self.appoints(self.bytes(0), "authority")))
             }
             "AdvanceNonceAccount" => {
-                let (nonce, authority) = (self.show(self.account(0)), self.show(self.account(2)));
+                let nonce = self.show(self.account(0));
+                let authority = self.show(self.account(2));
                 (None, Some(format!("advances the nonce account {nonce}, with the authority {authority}")))
             }
             _ => (None, None),
@@ -95,7 +96,8 @@ impl Reader<'_> {
     }
 
     fn stake(&self, name: &str) -> Reading {
-        let (stake, authorize) = (self.show(self.account(0)), |at, to| self.authorization(STAKE_AUTHORITIES, at, to));
+        let stake = self.show(self.account(0));
+        let authorize = |at, to| self.authorization(STAKE_AUTHORITIES, at, to);
         match name {
             // The two authorities are followed by the time and the epoch at which a lockup ends.
             "Initialize" => self.new_stake(self.bytes(0), self.bytes(32), self.bytes(64) != Some([0; 16])),
@@ -151,7 +153,8 @@ impl Reader<'_> {
                 (Some(role.into()), new_authority.map(|key| self.appoints(Some(key), &format!("{role} authority"))))
             }
             "CloseAccount" | "WithdrawExcessLamports" | "UnwrapLamports" => {
-                let (account, to) = (self.show(self.account(0)), self.account(1));
+                let account = self.show(self.account(0));
+                let to = self.account(1);
                 (self.unless_ours(to, "OtherRecipient"), Some(format!("sends SOL from {account} to {}", self.show(to))))
             }
             // An extension has instructions of its own, which the next byte selects.
@@ -176,7 +179,8 @@ impl Reader<'_> {
         };
         let is_initialized = self.message.instructions.iter().skip(self.index + 1).any(initializes);
         let detail = at.and_then(|at| self.number(at)).zip(owner).map(|(lamports, owner)| {
-            let (account, owner) = (self.show(account), names::program_text(&owner));
+            let account = self.show(account);
+            let owner = names::program_text(&owner);
             format!("puts {} into {account}, a new account of the program {owner}", sol_text(lamports))
         });
         ((!is_initialized).then(|| "Uninitialized".into()), detail)
@@ -184,8 +188,8 @@ impl Reader<'_> {
 
     fn new_stake(&self, staker: Option<Key>, withdrawer: Option<Key>, has_lockup: bool) -> Reading {
         let variant = self.unless_ours(withdrawer, "OtherWithdrawer").or_else(|| has_lockup.then(|| "Lockup".into()));
-        let (appointment, lockup) =
-            (self.appoints(withdrawer, "withdrawer"), if has_lockup { ", with a lockup" } else { "" });
+        let appointment = self.appoints(withdrawer, "withdrawer");
+        let lockup = if has_lockup { ", with a lockup" } else { "" };
         let detail = format!("{appointment}, and {} its staker{lockup}", self.show(staker));
         (variant.or_else(|| self.unless_ours(staker, "OtherStaker")), Some(detail))
     }

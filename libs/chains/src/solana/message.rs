@@ -73,7 +73,8 @@ impl<'a> Message<'a> {
                 data: rest.length_prefixed()?,
             });
         }
-        let (tables, mut looked_up) = (if is_versioned { rest.compact_u16()? } else { 0 }, 0);
+        let tables = if is_versioned { rest.compact_u16()? } else { 0 };
+        let mut looked_up = 0;
         for _ in 0..tables {
             rest.take(KEY_BYTES)?;
             looked_up += rest.length_prefixed()?.len() + rest.length_prefixed()?.len();
@@ -103,7 +104,8 @@ fn v1(mut rest: Cursor<'_>) -> Option<()> {
     let header = rest.header()?;
     let settings = u32::from_le_bytes(*rest.take(4)?.first_chunk()?);
     rest.take(KEY_BYTES)?;
-    let (instructions, accounts) = (rest.byte()?, usize::from(rest.byte()?));
+    let instructions = rest.byte()?;
+    let accounts = usize::from(rest.byte()?);
     header.validate(accounts)?;
     rest.take(accounts * KEY_BYTES + usize::try_from(settings.count_ones()).ok()? * 4)?;
     let mut payloads = 0;

@@ -57,7 +57,8 @@ fn description(message: &Message<'_>, effects: &[Effect], cause: OpaqueCause) ->
     let mut parts = vec![match cause {
         OpaqueCause::Other(why) => why,
         OpaqueCause::Instruction(index) => {
-            let (number, name) = (index + 1, effects.get(index).map_or("", |effect| &effect.name));
+            let number = index + 1;
+            let name = effects.get(index).map_or("", |effect| &effect.name);
             match message.instructions.get(index).and_then(names::named) {
                 Some(_) => format!("nodes do not decode instruction {number}, {name}"),
                 None => {

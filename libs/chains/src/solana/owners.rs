@@ -25,7 +25,8 @@ impl<'a> OwnAddresses<'a> {
         signing_paths: &[DerivationPath],
         message: &Message<'_>,
     ) -> Result<Self, ChainError> {
-        let (wallet, account) = (context.wallet, &context.wallet.account);
+        let wallet = context.wallet;
+        let account = &context.wallet.account;
         let signer = |path: &DerivationPath| {
             let outside = || ChainError::OutsideAccount { path: path.clone(), account: account.clone() };
             let path = path.within(account).ok_or_else(outside)?.clone();

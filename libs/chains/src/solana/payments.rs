@@ -71,8 +71,8 @@ impl Payments<'_> {
             _ => None,
         };
         let Effects { payouts, retained, memos, hints, sponsored, rent, rent_bytes, .. } = effects;
-        let (Fee { lamports, rate }, fee_payer) =
-            (Fee::of(self.message), self.message.signers.first().and_then(third_party));
+        let Fee { lamports, rate } = Fee::of(self.message);
+        let fee_payer = self.message.signers.first().and_then(third_party);
         let fee = rent.saturating_add(if fee_payer.is_some() { 0 } else { lamports });
         let terms = SpendTerms::Solana { fee_payer, rent, rent_bytes, sponsored, nonce };
         Ok(SpendFacts { network: self.context.network, payouts, retained, fee, fee_rate: rate, memos, hints, terms })
@@ -196,7 +196,8 @@ impl Payments<'_> {
         let missing_mint =
             "a transfer of tokens that names no mint: use TransferChecked, or name the mint in the request (--mint)";
         let asset = AssetRef::Contract(address(&mint.ok_or_else(|| Undecoded::opaque(missing_mint))?));
-        let ((to, payee), decimals) = (self.token_payee(&destination), checked.map(|(_, decimals)| decimals));
+        let (to, payee) = self.token_payee(&destination);
+        let decimals = checked.map(|(_, decimals)| decimals);
         if withheld > 0 {
             let to = address(&to);
             effects.hints.push(format!("the mint keeps {withheld} of the {amount} units for {to} as its transfer fee"));

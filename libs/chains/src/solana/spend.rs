@@ -20,7 +20,8 @@ pub(crate) fn decode(context: Context<'_>, content: &[u8]) -> Result<Decoded, Ch
     let message = Transaction::read(&content.transaction)?.message;
     let own = OwnAddresses::derive(context, &content.signers, &message)?;
     let parse = |all: &[String]| all.iter().map(|text| parse_address(text)).collect::<Result<Vec<_>, _>>();
-    let (payees, mints) = (parse(&content.payees)?, parse(&content.mints)?);
+    let payees = parse(&content.payees)?;
+    let mints = parse(&content.mints)?;
     let facts = match spend_facts(context, &message, &own, &payees, &mints) {
         Ok(facts) => Facts::Spend(facts),
         Err(Undecoded::Refused(error)) => return Err(error),

@@ -43,7 +43,8 @@ impl<'a> Transaction<'a> {
     }
 
     fn check(&self) -> Result<(), BadSolana> {
-        let (Message { bytes, signers, accounts, .. }, mut seen) = (&self.message, BTreeSet::new());
+        let Message { bytes, signers, accounts, .. } = &self.message;
+        let mut seen = BTreeSet::new();
         if let Some(duplicate) = accounts.iter().find(|account| !seen.insert(*account)) {
             return Err(BadSolana::DuplicateAccount { account: address(duplicate) });
         }

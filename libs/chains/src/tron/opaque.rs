@@ -41,7 +41,8 @@ pub(super) fn call(contract: Account, call: &Trigger) -> Result<Opaque, BadTron>
         names.push("CallValue".into());
         description += &format!(", and sends it {sun} sun (`call_value`)");
     }
-    let (units, token) = (not_negative("call_token_value", call.call_token_value)?, call.token_id);
+    let units = not_negative("call_token_value", call.call_token_value)?;
+    let token = call.token_id;
     if (units, token) != (0, 0) {
         names.push("CallTokenValue".into());
         description += &format!(", and sends it {units} units of the TRC-10 token {token} (`call_token_value`)");
@@ -101,7 +102,8 @@ pub(super) fn foreign_loan(tx: &Parsed, loan: &Loan) -> Opaque {
 fn from_loan(tx: &Parsed, loan: &Loan) -> Opaque {
     let Loan { method, resource, amount, to, lock_blocks } = loan;
     let lock = if *lock_blocks == 0 { String::new() } else { format!(", locked for {lock_blocks} blocks,") };
-    let (name, receiver) = (&tx.name, format_address(to));
+    let name = &tx.name;
+    let receiver = format_address(to);
     let description = format!("{name} {method}s the {resource} of {amount} staked sun{lock} for {receiver}");
     Opaque { names: vec![name.clone()], to: Some(*to), description }
 }
@@ -117,7 +119,9 @@ pub(super) fn under_permission(tx: &Parsed, effect: Effect) -> Opaque {
             Opaque { names: vec![tx.name.clone()], to: Some(to), description }
         }
         Effect::Payment { token: Some(token), to, amount } => {
-            let (name, contract, payee) = (&tx.name, format_address(&token), format_address(&to));
+            let name = &tx.name;
+            let contract = format_address(&token);
+            let payee = format_address(&to);
             let description = format!("{name} calls transfer of {contract}, which pays {amount} units to {payee}");
             Opaque { names: vec![format!("{name}.transfer")], to: Some(token), description }
         }

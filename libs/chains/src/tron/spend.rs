@@ -13,10 +13,12 @@ use tally_domain::facts::{AssetRef, Delegation, Expiry, Facts, OpaqueFacts, Path
 use tally_domain::{DerivationPath, Digest, Edition, UnixMillis};
 
 pub(super) fn decode(context: Context<'_>, content: &[u8]) -> Result<Decoded, ChainError> {
-    let (tx, path) = (Parsed::new(content)?, context.wallet.account.clone());
+    let tx = Parsed::new(content)?;
+    let path = context.wallet.account.clone();
     let signer = account_at(context, &path)?;
     if let Some(owner) = tx.owner()?.filter(|owner| *owner != signer) {
-        let (owner, address) = (format_address(&owner), format_address(&signer));
+        let owner = format_address(&owner);
+        let address = format_address(&signer);
         return Err(BadTron::NotOwner { owner, path, address }.into());
     }
     let facts = facts(context, &tx, fee::upper_bound(&tx, content.len()))?;
@@ -26,13 +28,16 @@ pub(super) fn decode(context: Context<'_>, content: &[u8]) -> Result<Decoded, Ch
 
 fn facts(context: Context<'_>, tx: &Parsed, fee: u64) -> Result<Facts, ChainError> {
     let opaque = |opaque| Ok(Facts::Opaque(opaque_facts(context, tx, fee, opaque)));
-    let (mut payouts, mut delegation, mut hints) = (Vec::new(), None, Vec::new());
+    let mut payouts = Vec::new();
+    let mut delegation = None;
+    let mut hints = Vec::new();
     match contract::effect(context.edition, tx)? {
         effect if tx.permission_id != 0 => return opaque(opaque::under_permission(tx, effect)),
         Effect::Opaque(other) => return opaque(other),
         Effect::Loan(loan) if context.receiving_paths.is_empty() => return opaque(opaque::foreign_loan(tx, &loan)),
         Effect::Loan(Loan { method, resource, amount, to, lock_blocks }) => {
-            let (paths, to) = (paths(context, &to)?, format_address(&to));
+            let paths = paths(context, &to)?;
+            let to = format_address(&to);
             delegation = Some(Delegation { method, resource, amount, to, paths, lock_blocks });
         }
         Effect::Payment { token, to, amount } => {
@@ -44,7 +49,8 @@ fn facts(context: Context<'_>, tx: &Parsed, fee: u64) -> Result<Facts, ChainErro
             payouts.push(Payout { paths: paths(context, &to)?, ..payout });
         }
     }
-    let (expires_at, fee_limit) = (UnixMillis(tx.expiration), fee::energy_limit(tx));
+    let expires_at = UnixMillis(tx.expiration);
+    let fee_limit = fee::energy_limit(tx);
     Ok(Facts::Spend(SpendFacts {
         network: context.network,
         payouts,

@@ -51,7 +51,11 @@ impl Domain {
                 MEMBERS.into_iter().filter(|(_, _, member)| is_present(*member)).collect::<Vec<_>>()
             }
         };
-        let (mut name, mut version, mut chain_id, mut contract, mut salt) = (None, None, None, None, None);
+        let mut name = None;
+        let mut version = None;
+        let mut chain_id = None;
+        let mut contract = None;
+        let mut salt = None;
         let mut words = Vec::new();
         for (_, atom, member) in &members {
             let path = format!("domain.{member}");

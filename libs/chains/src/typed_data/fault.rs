@@ -147,7 +147,8 @@ fn shorten(text: &mut String) {
         ..=TEXT_MAX_CHARS => chars.into_iter().collect(),
         length => {
             let half = TEXT_MAX_CHARS / 2;
-            let (head, tail) = (chars.iter().take(half), chars.iter().skip(length - half));
+            let head = chars.iter().take(half);
+            let tail = chars.iter().skip(length - half);
             head.chain(&['…']).chain(tail).collect()
         }
     };

@@ -145,7 +145,8 @@ impl<'de> Visitor<'de> for StrictVisitor {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Json, A::Error> {
-        let (mut keys, mut all) = (BTreeSet::new(), Vec::new());
+        let mut keys = BTreeSet::new();
+        let mut all = Vec::new();
         while let Some((key, value)) = members.next_entry::<String, Json>()? {
             if !keys.insert(key.clone()) {
                 return Err(A::Error::custom(format!("key `{key}` appears twice")));

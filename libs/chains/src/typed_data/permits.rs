@@ -166,8 +166,10 @@ impl Permit<'_> {
         max_amount: AllowanceCap,
         deadline: Option<u64>,
     ) -> Option<Allowance> {
-        let (asset, owner) = (AssetRef::Contract(lower_hex(token)), lower_hex(self.0.address(owner)?));
-        let (registry_contract, spender) = (lower_hex(token), lower_hex(self.0.address("spender")?));
+        let asset = AssetRef::Contract(lower_hex(token));
+        let owner = lower_hex(self.0.address(owner)?);
+        let registry_contract = lower_hex(token);
+        let spender = lower_hex(self.0.address("spender")?);
         Some(Allowance {
             asset,
             cap: max_amount,

@@ -100,7 +100,8 @@ impl Types {
     /// set of referenced struct types is collected, sorted by name and appended to the encoding" (definition of
     /// encodeType).
     pub(super) fn encode_type(&self, name: &str) -> Result<String, BadTypedData> {
-        let (mut found, mut to_visit) = (BTreeSet::new(), vec![name]);
+        let mut found = BTreeSet::new();
+        let mut to_visit = vec![name];
         while let Some(next) = to_visit.pop() {
             if found.insert(next) {
                 to_visit.extend(self.members(next)?.iter().filter_map(|m| m.kind.referenced_struct()));
@@ -151,7 +152,8 @@ fn members(parent_name: &str, json: Json) -> Result<Vec<Member>, BadTypedData> {
     let mut members = Vec::new();
     for member in json.into_list(&format!("types.{parent_name}"))? {
         let path = format!("types.{parent_name}.{}", members.len());
-        let (mut name, mut type_name) = (None, None);
+        let mut name = None;
+        let mut type_name = None;
         for (key, value) in member.into_map(&path)? {
             match key.as_str() {
                 "name" => name = Some(value.into_text(&path)?),
@@ -160,7 +162,8 @@ fn members(parent_name: &str, json: Json) -> Result<Vec<Member>, BadTypedData> {
             }
         }
         let missing = |what: &str| BadTypedData::Missing { path: format!("{path}.{what}") };
-        let (name, type_name) = (name.ok_or_else(|| missing("name"))?, type_name.ok_or_else(|| missing("type"))?);
+        let name = name.ok_or_else(|| missing("name"))?;
+        let type_name = type_name.ok_or_else(|| missing("type"))?;
         if !is_identifier(&name) || !names.insert(name.clone()) {
             return Err(BadTypedData::Type {
                 name,
@@ -213,7 +216,8 @@ fn kind(text: &str) -> Option<MemberType> {
             "" => None,
             digits => Some(number(digits)?),
         };
-        (kind, rest) = (MemberType::List(Box::new(kind), length), after);
+        kind = MemberType::List(Box::new(kind), length);
+        rest = after;
     }
     rest.is_empty().then_some(kind)
 }

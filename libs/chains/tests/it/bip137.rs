@@ -46,7 +46,8 @@ fn header_must_fit_the_address() {
 
 #[test]
 fn only_ecdsa_keys_sign_and_their_digest_is_that_of_the_bitcoin_crate() {
-    let (kind, chain) = (PayloadKind::Bip137Message, Network::Bitcoin.chain());
+    let kind = PayloadKind::Bip137Message;
+    let chain = Network::Bitcoin.chain();
     // The length takes three bytes from 253 on.
     for message in [0, 1, 252, 253, 60_000].map(|length| "x".repeat(length)) {
         let decoded = decode_as(Edition::Three, kind, Scheme::EcdsaSecp256k1, chain, message.as_bytes()).unwrap();

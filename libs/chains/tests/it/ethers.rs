@@ -28,7 +28,8 @@ fn digest(decoded: &Decoded) -> [u8; 32] {
 
 /// Returns the last `N` items of an RLP list, with nested lists as empty items. Shares no code with our codec.
 fn last_items<const N: usize>(list: &[u8]) -> [Vec<u8>; N] {
-    let (mut rest, mut items) = (payload(list), Vec::new());
+    let mut rest = payload(list);
+    let mut items = Vec::new();
     while let Some((&first, after)) = rest.split_first() {
         let (item, left) = match first {
             0..=0x7f => (vec![first], after),
@@ -79,7 +80,8 @@ fn assert_matches_vector(
 ) {
     let [v, r, s] = last_items::<3>(list);
     let parity = u8::try_from(parity(v.iter().fold(0, |n, b| n * 256 + u64::from(*b)))).unwrap();
-    let (r, s) = (word(&r), word(&s));
+    let r = word(&r);
+    let s = word(&s);
     assert_eq!(hex::encode(signed_transaction(content, r, s, parity).unwrap()), hex::encode(signed));
     let signature = Signature::from_scalars(r, s).unwrap();
     let key = VerifyingKey::recover_from_prehash(&digest(decoded), &signature, RecoveryId::from_byte(parity).unwrap());

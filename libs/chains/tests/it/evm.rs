@@ -193,7 +193,8 @@ fn raw_transactions_and_signers_match_ethereumjs() {
             input: vec![],
         });
         let d = evm("eip155:7822", &content).unwrap();
-        let (r, s) = (bytes32(r), bytes32(s));
+        let r = bytes32(r);
+        let s = bytes32(s);
         assert_eq!(hex::encode(signed_transaction(&content, r, s, parity).unwrap()), raw);
         assert_eq!(recover(&d, r, s, parity), signer);
         let facts = transaction(d);

@@ -97,14 +97,16 @@ fn everything_that_a_bank_acts_on_is_in_the_facts() {
 #[test]
 fn later_versions_are_parsed_with_their_own_element_names() {
     let f = facts(V9);
-    let (block, transfer) = (&f.blocks[0], &f.blocks[0].transfers[0]);
+    let block = &f.blocks[0];
+    let transfer = &f.blocks[0].transfers[0];
     assert_eq!((f.currency, f.total), (Currency::parse("JPY").unwrap(), Amount::from(20_000)));
     assert_eq!(block.execution_date, "2026-11-23T09:00:00Z");
     assert_eq!(transfer.bank.as_ref().unwrap().as_str(), "DEUTDEFF500+DEBLZ:37040044");
     assert_eq!((transfer.terms.service.as_str(), transfer.terms.instrument.as_str()), ("URGP", "TRF1"));
 
     let f = facts(V11);
-    let (block, transfer) = (&f.blocks[0], &f.blocks[0].transfers[0]);
+    let block = &f.blocks[0];
+    let transfer = &f.blocks[0].transfers[0];
     assert_eq!((f.initiator.as_str(), block.debtor_name.as_str(), f.total), ("", "", Amount::from(1)));
     assert_eq!(block.debtor.as_str(), "other:CHASUS33/12345678");
     assert_eq!(transfer.creditor.as_str(), "other:USABA:021000021/87654");
@@ -186,7 +188,8 @@ fn changing_the_payment_changes_the_facts() {
 #[test]
 fn an_unknown_element_is_refused_wherever_it_is() {
     for file in [V3, V9, V11] {
-        let (mut open, mut refused): (Vec<String>, usize) = (Vec::new(), 0);
+        let mut open: Vec<String> = Vec::new();
+        let mut refused: usize = 0;
         for (at, _) in file.match_indices('<').skip_while(|(at, _)| !file[*at..].starts_with("<CstmrCdtTrfInitn")) {
             let tag = &file[at + 1..at + file[at..].find('>').unwrap()];
             let changed = format!("{}<Xtra>1</Xtra>{}", &file[..at], &file[at..]);
@@ -280,7 +283,8 @@ fn maximum_transfer_count_depends_on_the_edition() {
     let f = facts(&of(TRANSFERS_MAX));
     assert_eq!((f.count(), f.total), (TRANSFERS_MAX, Amount::from(TRANSFERS_MAX as u128)));
     assert_eq!(fault(&of(TRANSFERS_MAX + 1)), Fault::TooManyTransfers);
-    let (edition, kind) = (tally_domain::Edition::One, PayloadKind::Iso20022);
+    let edition = tally_domain::Edition::One;
+    let kind = PayloadKind::Iso20022;
     let in_first = |n| tally_chains::decode_as(edition, kind, Scheme::EcdsaSecp256k1, "", of(n).as_bytes());
     assert!(in_first(256).is_ok());
     assert!(in_first(257).unwrap_err().to_string().contains("`edition = 2` allows 25000"));

@@ -315,7 +315,8 @@ proptest! {
     ) {
         let fragments = fragments.concat();
         let _ = payment(fragments.as_bytes());
-        let (mut file, at) = (V9.as_bytes().to_vec(), at.index(V9.len()));
+        let mut file = V9.as_bytes().to_vec();
+        let at = at.index(V9.len());
         file.splice(at..at, fragments.into_bytes());
         let _ = payment(&file);
     }

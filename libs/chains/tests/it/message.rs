@@ -94,7 +94,11 @@ fn message_that_a_chain_accepts_as_a_transaction_is_not_text() {
 /// as version 0, the same with a table of accounts, as version 1, and that with a fee.
 fn solana_messages() -> [Vec<u8>; 5] {
     let key = |byte: &str| byte.repeat(32);
-    let (payer, payee, system, hash, table) = (key("11"), key("22"), key("00"), key("33"), key("44"));
+    let payer = key("11");
+    let payee = key("22");
+    let system = key("00");
+    let hash = key("33");
+    let table = key("44");
     let data = "02000000002f685900000000";
     let pay = format!("0c{data}");
     let plain = format!("01000103{payer}{payee}{system}{hash}0102020001{pay}");

@@ -52,7 +52,9 @@ fn n(n: u64) -> U256 {
 /// `-` a byte and a word that are not in the facts, `t` and `e` numbers of 160 and 48 bits, and `o` an offset or
 /// length, which has only one valid value.
 fn calls() -> Vec<(Address, Vec<u8>, &'static str)> {
-    let (zero, none, two) = (B256::ZERO, Bytes::new(), |a, b| vec![n(a), n(b)]);
+    let zero = B256::ZERO;
+    let none = Bytes::new();
+    let two = |a, b| vec![n(a), n(b)];
     let all: [(Address, &str, Vec<u8>, &str); 12] = [
         (TOKEN, "transfer(address,uint256)", (BOB, n(5)).abi_encode_params(), "au"),
         (TOKEN, "transferFrom(address,address,uint256)", (ALICE, BOB, n(5)).abi_encode_params(), "aau"),
@@ -253,7 +255,8 @@ fn account() -> Rlp {
 
 /// The fields of types 0, 1 and 2 on chain 1, and where chain id, nonce, gas, destination, value and data are in them.
 fn transactions() -> [(Option<u8>, Vec<Rlp>, [usize; 6]); 3] {
-    let (none, list) = (Rlp::Bytes(vec![]), List(vec![List(vec![account(), List(vec![Rlp::Bytes(vec![7; 32])])])]));
+    let none = Rlp::Bytes(vec![]);
+    let list = List(vec![List(vec![account(), List(vec![Rlp::Bytes(vec![7; 32])])])]);
     let rest = [account(), int(300), none.clone()];
     let legacy = [&[int(9), int(20), int(21_000)][..], &rest, &[int(1), none.clone(), none]].concat();
     let listed = [&[int(1), int(9), int(20), int(21_000)][..], &rest, std::slice::from_ref(&list)].concat();

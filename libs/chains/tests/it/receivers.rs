@@ -27,7 +27,8 @@ fn own(text: &str) -> Address {
 }
 
 fn wallet(account: &str) -> Wallet {
-    let (public_key, chain_code) = (root().public_key.serialize().into(), Some(Digest(root().chain_code.to_bytes())));
+    let public_key = root().public_key.serialize().into();
+    let chain_code = Some(Digest(root().chain_code.to_bytes()));
     Wallet { scheme: Scheme::EcdsaSecp256k1, public_key, chain_code, account: path(account) }
 }
 
@@ -89,7 +90,8 @@ fn payment_authorization_gets_both_paths() {
         ("uint256", "validBefore"),
         ("bytes32", "nonce"),
     ]);
-    let (from, to) = (text(own("m/0/7")), text(own("m")));
+    let from = text(own("m/0/7"));
+    let to = text(own("m"));
     let document = json!({
         "types": { "TransferWithAuthorization": types },
         "domain": { "chainId": 1, "verifyingContract": text(TOKEN) },

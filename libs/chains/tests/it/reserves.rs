@@ -29,12 +29,14 @@ fn pair() -> Keypair {
 }
 
 fn holders() -> Vec<Holder> {
-    let (chain, key) = (|name| Chain::parse(name).unwrap(), pair().public_key().serialize().to_vec());
+    let chain = |name| Chain::parse(name).unwrap();
+    let key = pair().public_key().serialize().to_vec();
     let on_bitcoin = |scheme, kind, header| {
         let address = address(&key, kind, Network::Bitcoin).unwrap();
         Holder { chain: chain("bitcoin"), scheme, key: key.clone(), address, header }
     };
-    let (ecdsa, scheme) = (Scheme::EcdsaSecp256k1, Scheme::Ed25519);
+    let ecdsa = Scheme::EcdsaSecp256k1;
+    let scheme = Scheme::Ed25519;
     let ed25519 = hex::decode(&SigningKey::ed25519(&[7; 32]).verifying_key().to_string()["ed25519:".len()..]).unwrap();
     vec![
         Holder {
@@ -64,7 +66,8 @@ impl Holder {
 
     /// Decodes content as a node does.
     fn decode(&self, edition: Edition, content: &[u8]) -> Decoded {
-        let (chain, account) = (self.chain.caip2(), DerivationPath::default());
+        let chain = self.chain.caip2();
+        let account = DerivationPath::default();
         let wallet = Wallet { scheme: self.scheme, public_key: self.key.clone(), chain_code: None, account };
         let plain = |kind| {
             let decoded = decode_as(edition, kind, self.scheme, &chain, content).unwrap();
@@ -80,7 +83,8 @@ impl Holder {
 
     /// Signs what a node would sign.
     fn prove(&self, challenge: &Challenge) -> ProofFile {
-        let (secp, jobs) = (Secp256k1::new(), self.decode(Edition::Three, &challenge.content(&self.address)).jobs);
+        let secp = Secp256k1::new();
+        let jobs = self.decode(Edition::Three, &challenge.content(&self.address)).jobs;
         let digest = Message::from_digest(jobs.digest().0);
         let (id, ecdsa) = secp.sign_ecdsa_recoverable(&digest, &pair().secret_key()).serialize_compact();
         let id = u8::try_from(id.to_i32()).unwrap();
@@ -180,9 +184,11 @@ fn bitcoin_proofs_verify_with_the_bip322_crate() {
 fn changed_file_proves_nothing() {
     for holder in holders() {
         let file = holder.prove(&holder.challenge(TEXT));
-        let (text, other) = (file.to_json(), holder.prove(&holder.challenge("last year")).to_json());
+        let text = file.to_json();
+        let other = holder.prove(&holder.challenge("last year")).to_json();
         let [document, other]: [Value; 2] = [&text, &other].map(|text| serde_json::from_str(text).unwrap());
-        let (proof, old) = (&document["proofs"][0], &other["proofs"][0]);
+        let proof = &document["proofs"][0];
+        let old = &other["proofs"][0];
         for (pointer, value) in [
             ("/challenge", json!("last year")),
             ("/block", Value::Null),

@@ -59,7 +59,8 @@ fn safe_call_is_decoded_as_a_transaction_of_the_safe() {
         "{delegates:?}"
     );
     // Edition 1 does not decode Safe transactions.
-    let (document, kind) = (safe_tx(USDC, 0, &transfer(5)).to_string(), PayloadKind::TypedData);
+    let document = safe_tx(USDC, 0, &transfer(5)).to_string();
+    let kind = PayloadKind::TypedData;
     let first = decode_as(Edition::One, kind, Scheme::EcdsaSecp256k1, "eip155:1", document.as_bytes()).unwrap();
     let Facts::TypedData(first) = first.facts else { panic!("typed data") };
     assert_eq!(first.safe, None);
@@ -87,7 +88,8 @@ fn batch_through_the_official_safe_contract_is_decoded_call_by_call() {
     assert_eq!((batch.multisend_address.as_str(), batch.calls.len()), (MULTI_SEND, 2));
     assert_pays(&batch.calls[0], 5);
     assert!(batch.calls[1].is_delegatecall);
-    let (more, to_zero) = ([two.as_slice(), &[0]].concat(), packed(0, ZERO_ADDRESS, &[]));
+    let more = [two.as_slice(), &[0]].concat();
+    let to_zero = packed(0, ZERO_ADDRESS, &[]);
     for other in [
         // Anybody can write a contract with this function.
         safe_tx(ALICE, 1, &multi_send(&two)),

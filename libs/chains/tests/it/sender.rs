@@ -56,7 +56,8 @@ fn login(account: &str) -> String {
 fn sender_mismatch_error_names_both_accounts() {
     let own = evm_address(&key()).unwrap();
     let both = OnBehalf { account: ALICE.into(), signer: own.to_lowercase() };
-    let (typed, message) = (PayloadKind::TypedData, PayloadKind::PersonalMessage);
+    let typed = PayloadKind::TypedData;
+    let message = PayloadKind::PersonalMessage;
     let write_for: [fn(&str) -> String; 3] = [permit, cancellation, login];
     for (kind, write) in [typed, typed, message].into_iter().zip(write_for) {
         assert_eq!(on_behalf(Edition::Two, kind, &write(ALICE)), Some(both.clone()));

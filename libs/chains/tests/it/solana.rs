@@ -171,7 +171,8 @@ impl Request {
     }
 
     fn decode(&self) -> Result<Decoded, ChainError> {
-        let (format, content) = (WalletFormat::SolanaTransaction, self.content.to_bytes());
+        let format = WalletFormat::SolanaTransaction;
+        let content = self.content.to_bytes();
         wallet().decode_with_receivers(self.edition, format, Network::Solana.chain(), &content, &self.receiving_paths)
     }
 
@@ -195,7 +196,8 @@ impl Request {
 #[test]
 fn a_transfer_has_its_payee_memo_and_priority_fee_in_both_versions() {
     let memo = (key("MemoSq4gqABAXKb96qnH8TysNcWxMyWCqXgDLGmfcHr"), vec![], b"invoice 7".to_vec());
-    let (limit, price) = (budget(2, &10_000_u32.to_le_bytes()), budget(3, &1_234_567_u64.to_le_bytes()));
+    let limit = budget(2, &10_000_u32.to_le_bytes());
+    let price = budget(3, &1_234_567_u64.to_le_bytes());
     let legacy = plain(&[limit, price.clone(), sol(own("m"), key(VENDOR), 1), memo]);
     let read = facts(&legacy);
     assert_eq!(paid(&legacy), [("transfer", 1, VENDOR.into(), Payee::Wallet)]);
@@ -222,8 +224,11 @@ fn a_transfer_has_its_payee_memo_and_priority_fee_in_both_versions() {
 
 #[test]
 fn the_owner_of_a_token_account_is_proven_by_derivation() {
-    let (me, vendor, thief) = (own("m"), key(VENDOR), public(9));
-    let (to_vendor, to_thief) = (tokens(me, tokens_of(vendor)), tokens(me, tokens_of(thief)));
+    let me = own("m");
+    let vendor = key(VENDOR);
+    let thief = public(9);
+    let to_vendor = tokens(me, tokens_of(vendor));
+    let to_thief = tokens(me, tokens_of(thief));
     let created = plain(&[create(tokens_of(vendor), vendor), to_vendor.clone()]);
     let named = |instruction: &Instruction| SolanaTransaction {
         payees: vec![VENDOR.into()],
@@ -244,7 +249,8 @@ fn the_owner_of_a_token_account_is_proven_by_derivation() {
     // An account that nothing is paid to is a gift of its rent.
     let gift = plain(&[create(tokens_of(vendor), vendor), to_thief]);
     assert_eq!(paid(&gift)[0], ("create-account", RENT.into(), VENDOR.into(), Payee::Wallet));
-    let (mistaken, below) = (tokens_of(vendor), tokens_of(tokens_of(vendor)));
+    let mistaken = tokens_of(vendor);
+    let below = tokens_of(tokens_of(vendor));
     assert_eq!(paid(&plain(&[create(below, mistaken), tokens(me, below)]))[0].3, Payee::ProgramAddress);
 
     let unchecked =
@@ -256,7 +262,8 @@ fn the_owner_of_a_token_account_is_proven_by_derivation() {
 
 #[test]
 fn one_unknown_instruction_makes_the_transaction_opaque() {
-    let (me, other) = (own("m"), public(9));
+    let me = own("m");
+    let other = public(9);
     let of_token = |data: &[u8]| (key(TOKEN), vec![tokens_of(me), other, me], data.to_vec());
     let owned_by = |owner: Key| [&[1; 16][..], &owner].concat();
     for (instruction, why) in [
@@ -305,7 +312,8 @@ fn a_deposit_is_swept_to_the_address_that_pays_the_fee() {
 
 #[test]
 fn a_nonce_is_made_used_and_cancelled() {
-    let (me, nonce) = (own("m"), [8; 32]);
+    let me = own("m");
+    let nonce = [8; 32];
     let funded =
         [&me[..], &1_u64.to_le_bytes(), b"0", &1_447_680_u64.to_le_bytes(), &80_u64.to_le_bytes(), &SYSTEM].concat();
     let made = plain(&[system(3, &[me, nonce], &funded), system(6, &[nonce], &me)]);

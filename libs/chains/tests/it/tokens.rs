@@ -105,7 +105,8 @@ fn item(id: u128) -> AssetRef {
 }
 
 fn allowance(asset: AssetRef, most: AllowanceCap) -> Allowance {
-    let (keeper, spender) = (lower(TOKEN), lower(BOB));
+    let keeper = lower(TOKEN);
+    let spender = lower(BOB);
     Allowance { asset, cap: most, owner: String::new(), registry: keeper, spender, submit_by: None, expires_at: None }
 }
 
@@ -324,7 +325,8 @@ fn attribution(codes: &str) -> Vec<u8> {
 
 #[test]
 fn attribution_suffix_is_not_part_of_the_call() {
-    let (call, suffix) = (call!(TRANSFER, BOB, n(5)), attribution("baseapp,morpho"));
+    let call = call!(TRANSFER, BOB, n(5));
+    let suffix = attribution("baseapp,morpho");
     let attributed = [call.as_slice(), &suffix].concat();
     let expected = TransactionFacts { attribution: "baseapp,morpho".into(), ..decoded_call(TOKEN, call.clone()) };
     assert_eq!(decoded_call(TOKEN, attributed.clone()), expected);

@@ -21,7 +21,8 @@ fn statement_is_fixed_and_is_no_other_content() {
     for kind in [PayloadKind::EvmTransaction, PayloadKind::TypedData, PayloadKind::Iso20022] {
         assert!(tally_chains::declared_chain(kind, &statement).is_err(), "{kind:?}");
     }
-    let (kind, scheme) = (PayloadKind::Trial, Scheme::Ed25519);
+    let kind = PayloadKind::Trial;
+    let scheme = Scheme::Ed25519;
     assert_eq!(decode(kind, scheme, "", &RUN.0[1..]), Err(ChainError::Trial));
     assert_eq!(decode(kind, scheme, "eip155:1", &RUN.0), Err(ChainError::Trial));
     assert_eq!(decode_as(Edition::Two, kind, scheme, "", &RUN.0), Err(ChainError::NeedsEditionThree));
@@ -30,7 +31,8 @@ fn statement_is_fixed_and_is_no_other_content() {
 
 #[test]
 fn signature_verifies_only_for_its_run_in_every_scheme() {
-    let (secp, digest) = (Secp256k1::new(), Message::from_digest(Digest::of(&trial::statement(&RUN)).0));
+    let secp = Secp256k1::new();
+    let digest = Message::from_digest(Digest::of(&trial::statement(&RUN)).0);
     let ed25519 = SigningKey::ed25519(&[1; 32]);
     let key = hex::decode(&ed25519.verifying_key().to_string()["ed25519:".len()..]).unwrap();
     let mut all = vec![(Scheme::Ed25519, key, ed25519.sign(&trial::statement(&RUN)))];

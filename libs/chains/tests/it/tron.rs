@@ -54,12 +54,14 @@ fn address(path: &str) -> &'static str {
 }
 
 fn wallet(account: &str) -> Wallet {
-    let (public_key, chain_code) = (bytes(&VECTORS["public_key"]), Some(Digest([1; 32])));
+    let public_key = bytes(&VECTORS["public_key"]);
+    let chain_code = Some(Digest([1; 32]));
     Wallet { scheme: Scheme::EcdsaSecp256k1, public_key, chain_code, account: path(account) }
 }
 
 fn decode(content: &[u8], from: &str, to: &[&str]) -> Result<Decoded, ChainError> {
-    let (chain, to): (_, Vec<_>) = (ExactNetwork::Tron.chain(), to.iter().map(|text| path(text)).collect());
+    let chain = ExactNetwork::Tron.chain();
+    let to: Vec<_> = to.iter().map(|text| path(text)).collect();
     wallet(from).decode_with_receivers(Edition::Three, WalletFormat::TronTransaction, chain, content, &to)
 }
 
@@ -173,7 +175,8 @@ fn delegations_to_a_receiving_path_are_decoded() {
         ("delegate-period", "delegate", "energy", TRX, 1_200),
         ("undelegate", "undelegate", "energy", 7_000 * TRX, 0),
     ] {
-        let (facts, to) = (spend(&raw_data(name), "m", &["m/0/7"]), address("m/0/7").into());
+        let facts = spend(&raw_data(name), "m", &["m/0/7"]);
+        let to = address("m/0/7").into();
         let paths = Paths { from: Some(path("m")), to: Some(path("m/0/7")) };
         assert_eq!(facts.delegation(), Some(&Delegation { method, resource, amount, to, paths, lock_blocks }));
         assert_eq!(facts.payouts, []);
@@ -182,7 +185,8 @@ fn delegations_to_a_receiving_path_are_decoded() {
 
 #[test]
 fn everything_else_is_opaque_under_its_real_name() {
-    let (transfer, deposit) = ("TriggerSmartContract.transfer", address("m/0/7"));
+    let transfer = "TriggerSmartContract.transfer";
+    let deposit = address("m/0/7");
     for (name, instructions, to, said) in [
         ("permissions", &["AccountPermissionUpdateContract"][..], "", "CHANGES WHO CONTROLS THE ACCOUNT"),
         ("stake", &["FreezeBalanceV2Contract"], "", " stakes 100000000 sun for energy"),
@@ -227,7 +231,9 @@ fn signed_transaction_is_byte_for_byte_that_of_tronweb() {
     let public_key = bytes(&VECTORS["public_key"]);
     let mut last_bytes = std::collections::BTreeSet::new();
     for (name, expected) in VECTORS["signed"].as_object().unwrap() {
-        let (content, expected, id) = (raw_data(name), bytes(expected), bytes(&VECTORS[name]["txID"]));
+        let content = raw_data(name);
+        let expected = bytes(expected);
+        let id = bytes(&VECTORS[name]["txID"]);
         assert_eq!(decode(&content, "m", &[]).unwrap().jobs.first().to_sign.message(), id);
         let signature = tally_chain_tools::tron::signature_of(&expected).unwrap();
         let produced = ProducedSignature { public_key: &public_key, signed_bytes: &id, signature: &signature[..64] };

@@ -343,7 +343,8 @@ fn edition_1_does_not_recognise_permits_by_name() {
             Decoded { facts: Facts::TypedData(facts), jobs, .. } => (facts, jobs.first().to_sign.clone()),
             other => panic!("{other:?}"),
         };
-        let ((old, signed), (new, same)) = (read(Edition::One), read(Edition::Two));
+        let (old, signed) = read(Edition::One);
+        let (new, same) = read(Edition::Two);
         assert_eq!((signed, old.chain.as_str()), (same, chain.as_str()));
         assert!(old.allowances.is_empty() && old.authorization.is_none());
         assert!(!new.allowances.is_empty() || new.authorization.is_some());

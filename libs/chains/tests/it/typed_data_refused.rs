@@ -110,7 +110,8 @@ fn number_is_accepted_only_if_exact_as_a_double() {
     let document: Value = read_json(&ticket("uint256", "100000000000000000001"), 0).unwrap();
     assert!(refused(&document).to_string().starts_with("`message.price` is a number that JSON parsers may round"));
     // Edition 1 still accepts any number that fits in 64 bits.
-    let (number, quoted) = ("1797923475663000000", "\"1797923475663000000\"");
+    let number = "1797923475663000000";
+    let quoted = "\"1797923475663000000\"";
     assert_eq!(digest(Edition::One, "uint256", number).unwrap(), read("uint256", quoted).unwrap());
     assert!(digest(Edition::One, "uint256", "100000000000000000000").is_err());
 }

@@ -48,8 +48,8 @@ impl UnixMillis {
         let (date, time) = text.split_once('T').unwrap_or((text, "00:00:00Z"));
         let time = time.strip_suffix('Z')?;
         let (time, fraction) = time.split_once('.').unwrap_or((time, "0"));
-        let ([year, month, day], [hour, minute, second]) =
-            (parse_three_fields(date, '-')?, parse_three_fields(time, ':')?);
+        let [year, month, day] = parse_three_fields(date, '-')?;
+        let [hour, minute, second] = parse_three_fields(time, ':')?;
         let ms = number(&format!("{fraction:0<9}")).filter(|_| (1..=9).contains(&fraction.len()))? / 1_000_000;
         let midnight = Self::of_day(year, month, day).filter(|_| hour < 24 && minute < 60 && second < 60)?;
         Some(midnight.plus(hour * HOUR_MS + minute * MINUTE_MS + second * SECOND_MS + ms))
@@ -81,9 +81,12 @@ impl UnixMillis {
 /// RFC 3339 in UTC, to the millisecond: `2026-11-21T22:01:00.000Z`.
 impl std::fmt::Display for UnixMillis {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (days, ms) = (self.0 / DAY_MS, self.0 % DAY_MS);
+        let days = self.0 / DAY_MS;
+        let ms = self.0 % DAY_MS;
         let (year, month, day) = calendar_date(days).ok_or(std::fmt::Error)?;
-        let (hour, minute, second) = (ms / HOUR_MS, ms / MINUTE_MS % 60, ms / SECOND_MS % 60);
+        let hour = ms / HOUR_MS;
+        let minute = ms / MINUTE_MS % 60;
+        let second = ms / SECOND_MS % 60;
         write!(f, "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{:03}Z", ms % SECOND_MS)
     }
 }

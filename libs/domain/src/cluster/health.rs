@@ -152,7 +152,9 @@ impl Finding {
         message: impl Into<String>,
         remedy: impl Into<String>,
     ) -> Self {
-        let (subject, message, remedy) = (subject.into(), message.into(), remedy.into());
+        let subject = subject.into();
+        let message = message.into();
+        let remedy = remedy.into();
         Self { severity: Severity::Warning, kind, subject, date: None, message, remedy }
     }
 

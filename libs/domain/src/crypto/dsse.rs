@@ -11,7 +11,8 @@ use zeroize::Zeroizing;
 
 /// The pre-authentication encoding: the bytes that a signature covers.
 pub fn pae(payload_type: &str, payload: &[u8]) -> Vec<u8> {
-    let (type_length, length) = (payload_type.len().to_string(), payload.len().to_string());
+    let type_length = payload_type.len().to_string();
+    let length = payload.len().to_string();
     [b"DSSEv1", type_length.as_bytes(), payload_type.as_bytes(), length.as_bytes(), payload].join(&b' ')
 }
 

@@ -59,7 +59,8 @@ struct Equation {
 impl Equation {
     /// Returns `None` if s is not canonical.
     fn new(key: &[u8; 32], message: &[u8], signature: &[u8; 64]) -> Option<Self> {
-        let (r, s) = (*signature.first_chunk()?, *signature.last_chunk()?);
+        let r = *signature.first_chunk()?;
+        let s = *signature.last_chunk()?;
         let s = Scalar::from_canonical_bytes(s).into_option()?;
         let challenge = Sha512::new_with_prefix(r).chain_update(key).chain_update(message).finalize();
         Some(Self { key: *key, r, s, k: Scalar::from_bytes_mod_order_wide(&challenge.into()) })

@@ -67,7 +67,8 @@ pub struct Payout {
 impl Payout {
     /// A transfer to an ordinary address that is not known to be the key's own.
     pub fn transfer(asset: AssetRef, amount: u128, to: String) -> Self {
-        let (payee, paths) = (Payee::Wallet, Paths::default());
+        let payee = Payee::Wallet;
+        let paths = Paths::default();
         Self { method: TRANSFER, asset, amount, rent_bytes: 0, to, payee, decimals: None, paths }
     }
 }

@@ -139,7 +139,8 @@ impl HsmKeyRecord {
                 (body.scheme, body.public_key) = (public_key.scheme().number(), public_key.key().to_spki());
             }
             Material::Kek { id, check_value } => {
-                (body.kek_id, body.check_value) = (id.0.to_vec(), check_value.0.to_vec());
+                body.kek_id = id.0.to_vec();
+                body.check_value = check_value.0.to_vec();
             }
             Material::Tokens { spec } => body.spec = spec.0.to_vec(),
         }
@@ -199,7 +200,8 @@ fn signing_material(b: &HsmKeyRecordBody, purpose: ExactPurpose) -> Option<Mater
 }
 
 fn kek_material(b: &HsmKeyRecordBody) -> Option<Material> {
-    let (id, check_value) = (b.kek_id.as_slice().try_into().ok()?, b.check_value.as_slice().try_into().ok()?);
+    let id = b.kek_id.as_slice().try_into().ok()?;
+    let check_value = b.check_value.as_slice().try_into().ok()?;
     let fields_match_kind = b.scheme == 0 && b.public_key.is_empty() && b.spec.is_empty();
     fields_match_kind.then_some(Material::Kek { id: KekId(id), check_value: KeyCheckValue(check_value) })
 }

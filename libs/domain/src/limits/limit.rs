@@ -53,7 +53,8 @@ mod tests {
 
     #[test]
     fn limit_buckets_differ_by_limit_field_and_value() {
-        let (a, b) = (LimitId::parse("a").unwrap(), LimitId::parse("b").unwrap());
+        let a = LimitId::parse("a").unwrap();
+        let b = LimitId::parse("b").unwrap();
         let buckets = [
             BucketId::of(&a, &[]),
             BucketId::of(&b, &[]),

@@ -74,7 +74,8 @@ impl JwtContent {
     /// The canonical bytes that go into an intent.
     pub fn to_bytes(&self) -> Vec<u8> {
         let JwtFacts { token_type, issuer, audiences, subject, issued_at, expires_at, claims } = self.facts.clone();
-        let (algorithm, digest) = (self.algorithm.into(), self.digest.0.to_vec());
+        let algorithm = self.algorithm.into();
+        let digest = self.digest.0.to_vec();
         JwtBody { algorithm, r#type: token_type, issuer, audiences, subject, issued_at, expires_at, claims, digest }
             .encode_to_vec()
     }

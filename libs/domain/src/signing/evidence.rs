@@ -57,7 +57,8 @@ pub fn overlapping_bucket(a: &VoteBody, b: &VoteBody) -> Option<BucketId> {
     if a.claimant().is_same(&b.claimant()) {
         return None;
     }
-    let (a, b) = (a.reservations.as_ref()?, b.reservations.as_ref()?);
+    let a = a.reservations.as_ref()?;
+    let b = b.reservations.as_ref()?;
     let gap_ms = a.issued_at().0.abs_diff(b.issued_at().0);
     let conflicts = |x: &BucketReservation, y: &BucketReservation| {
         // The voter applied the window of whichever reservation it voted for last. The votes do not show their order,
@@ -97,7 +98,8 @@ pub fn prove_double_vote(
     if voter.node != other.node {
         return Err(BadEvidence::TwoVoters);
     }
-    let (first, second) = (VoteBody::from_bytes(first)?, VoteBody::from_bytes(second)?);
+    let first = VoteBody::from_bytes(first)?;
+    let second = VoteBody::from_bytes(second)?;
     let kind = contradiction(&voter.node, &first, &second).ok_or(BadEvidence::NoContradiction)?;
     Ok((voter.node, kind))
 }

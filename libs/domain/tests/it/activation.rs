@@ -17,7 +17,8 @@ fn name(i: u8) -> NodeName {
 /// A roster of three signers and so many witnesses, and each one's boot key with its certificate.
 fn cluster(witnesses: u8) -> (Roster, Vec<(SigningKey, Envelope)>) {
     let identity = |i: u8| SigningKey::ed25519(&[i; 32]);
-    let (cluster, n) = (ClusterId::parse("test").unwrap(), 3 + witnesses);
+    let cluster = ClusterId::parse("test").unwrap();
+    let n = 3 + witnesses;
     let node = |i: u8| RosterNode {
         name: name(i),
         role: if i <= 3 { NodeRole::Signer } else { NodeRole::Witness },
@@ -133,7 +134,8 @@ fn remaining_nodes_certify_without_a_lost_node_and_a_replaced_machine_cannot_vot
     }
     let mut nodes = roster.nodes.clone();
     nodes[2].identity = SigningKey::ed25519(&[33; 32]).verifying_key();
-    let (next, old) = (roster.successor(nodes, roster.tolerance), certificate(&[0, 1, 2], &[]));
+    let next = roster.successor(nodes, roster.tolerance);
+    let old = certificate(&[0, 1, 2], &[]);
     assert_eq!(next.verify_with_history(|past| old.verify(past)), Ok(vote(2)));
     assert_eq!(old.verify(&next), Err(BadSignedMessage::Signature));
 }

@@ -60,7 +60,8 @@ fn boot_certificate_verifies_repeatedly_and_a_modified_one_fails() {
 
 #[test]
 fn cached_boot_certificate_fails_once_the_roster_drops_its_key() {
-    let (old, new) = (SigningKey::ed25519(&[1; 32]), SigningKey::ed25519(&[4; 32]));
+    let old = SigningKey::ed25519(&[1; 32]);
+    let new = SigningKey::ed25519(&[4; 32]);
     let mut roster = roster("test", &old);
     let (_, envelope) = certificate(&old, 2);
     BootCert::verify(&envelope, &roster).unwrap();

@@ -26,10 +26,12 @@ fn pkcs1_gives_wycheproofs_verdicts_and_a_pss_key_accepts_none_of_its_signatures
         let groups = TestSet::load(name).unwrap().test_groups;
         let mut valid_count = 0;
         for group in groups.iter().filter(|group| group.key.e[..] == [1, 0, 1]) {
-            let (key, pss_key) = (rsa(&group.key.n, PKCS1), rsa(&group.key.n, ExactHsmScheme::Rsa3072));
+            let key = rsa(&group.key.n, PKCS1);
+            let pss_key = rsa(&group.key.n, ExactHsmScheme::Rsa3072);
             for test in &group.tests {
                 // An "acceptable" signature has a second encoding of the hash function's name, and is refused.
-                let (digest, is_valid) = (digest(hash, &test.msg), test.result == TestResult::Valid);
+                let digest = digest(hash, &test.msg);
+                let is_valid = test.result == TestResult::Valid;
                 assert_eq!(key.verify(digest.as_ref(), &test.sig).is_ok(), is_valid, "{name:?} {}", test.tc_id);
                 assert!(!is_valid || pss_key.verify(digest.as_ref(), &test.sig).is_err());
                 valid_count += usize::from(is_valid);

@@ -75,7 +75,8 @@ fn certificate(vote: &Unfreeze, boots: &[(SigningKey, Envelope)]) -> UnfreezeCer
 
 #[test]
 fn cluster_freeze_covers_every_key_and_key_freeze_only_that_key() {
-    let (one, other) = (KeyName::parse("hot").unwrap(), KeyName::parse("all").unwrap());
+    let one = KeyName::parse("hot").unwrap();
+    let other = KeyName::parse("all").unwrap();
     assert!(Scope::All.covers(&one) && Scope::All.covers(&other));
     assert!(hot().covers(&one) && !hot().covers(&other));
     // A key may be named `all`, which intents also use for the whole cluster. The two scopes stay distinct.
@@ -170,7 +171,8 @@ fn unfreeze_names_must_be_a_sorted_bounded_non_empty_set() {
     assert_eq!(open(&unfreeze(&[])), Err(BadSignedMessage::Malformed));
 
     // The same two names in reverse order are not a valid encoding.
-    let (one, two) = (unfreeze(&[1]).to_bytes(), unfreeze(&[1, 2]).to_bytes());
+    let one = unfreeze(&[1]).to_bytes();
+    let two = unfreeze(&[1, 2]).to_bytes();
     let (head, names) = two.split_at(two.len() - 2 * (two.len() - one.len()));
     let (first, second) = names.split_at(names.len() / 2);
     for order in [[first, second], [second, first], [first, first]] {

@@ -128,7 +128,8 @@ fn certificate_requires_a_majority_including_the_home_node() {
 #[test]
 fn votes_with_mismatched_record_cluster_or_type_do_not_form_a_certificate() {
     let (roster, boots) = cluster(3);
-    let (one, other) = (record(1, 7), record(1, 8));
+    let one = record(1, 7);
+    let other = record(1, 8);
     let mixed = HsmKeyCertificate {
         signed_records: vec![one.sign(&boots[0].0, &boots[0].1), other.sign(&boots[1].0, &boots[1].1)],
     };

@@ -164,7 +164,8 @@ fn edition_three_checks_the_backup_flag_only_in_device_bound_groups() {
 
 #[test]
 fn signature_must_be_canonical_and_use_the_algorithm_of_its_key() {
-    let (challenge, passkey) = (Digest([7; 32]), enrolled(key().verifying_key().into(), false));
+    let challenge = Digest([7; 32]);
+    let passkey = enrolled(key().verifying_key().into(), false);
     let good = assertion_at(CONSOLES[0], challenge);
     let (r, s) = p256::ecdsa::Signature::from_slice(&good.signature).unwrap().split_scalars();
     let high = p256::ecdsa::Signature::from_scalars(r, -s).unwrap();
@@ -186,7 +187,8 @@ fn unsigned(payload_type: &str, byte: u8) -> Envelope {
 
 #[test]
 fn each_console_counts_once_and_every_flipped_signature_bit_is_rejected() {
-    let (envelope, passkey) = (unsigned(APPROVAL_TYPE, 1), enrolled(key().verifying_key().into(), false));
+    let envelope = unsigned(APPROVAL_TYPE, 1);
+    let passkey = enrolled(key().verifying_key().into(), false);
     let at = |consoles: &[&str]| {
         let assertions = consoles.iter().map(|console| assertion_at(console, content_digest(&envelope))).collect();
         PasskeySignature { assertions, batch: Vec::new() }.encode_to_vec()

@@ -132,7 +132,8 @@ impl Model {
                     });
                 }
                 if let Some(next) = self.step(self.voter(node), true, round(i), proof, stance) {
-                    let (answered, voted) = (index_of(next.answered), index_of(next.voted));
+                    let answered = index_of(next.answered);
+                    let voted = index_of(next.voted);
                     moves.push(Node { answered, voted, signed_votes: node.signed_votes | 1 << i, ..node });
                 }
             }
@@ -197,7 +198,8 @@ impl Model {
     fn search(self) -> Result<usize, Violation> {
         let first: Vec<_> =
             (0..self.honest).rev().map(|i| Node { blocks: i < self.blockers, ..Node::default() }).collect();
-        let (mut seen, mut open) = (HashSet::from([first.clone()]), vec![first]);
+        let mut seen = HashSet::from([first.clone()]);
+        let mut open = vec![first];
         let is_veto_final = self.reports_final_veto();
         while let Some(nodes) = open.pop() {
             let proven: Vec<_> =

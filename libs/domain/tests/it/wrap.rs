@@ -10,7 +10,8 @@ fn context(pairs: &[(&str, &str)]) -> Result<EncryptionContext, BadContext> {
 }
 
 fn calls() -> [WrapCall; 6] {
-    let (digest, version) = (Digest([7; 32]), Some(KekNumber(3)));
+    let digest = Digest([7; 32]);
+    let version = Some(KekNumber(3));
     [
         WrapCall::GenerateDataKey { bytes: 32, plaintext: true, version: None },
         WrapCall::GenerateDataKey { bytes: 16, plaintext: false, version },
@@ -123,9 +124,11 @@ fn wrapped_data_round_trips_and_flipped_bits_are_rejected_or_parse_differently()
 
 #[test]
 fn every_bound_field_changes_the_data_that_the_hsm_authenticates() {
-    let (cluster, tenant) = (ClusterId::parse("test").unwrap(), Tenant::parse("acme").unwrap());
+    let cluster = ClusterId::parse("test").unwrap();
+    let tenant = Tenant::parse("acme").unwrap();
     let pairs = |pairs: &[(&str, &str)]| context(pairs).unwrap();
-    let (l, ab) = (label(), pairs(&[("a", "b"), ("c", "d")]));
+    let l = label();
+    let ab = pairs(&[("a", "b"), ("c", "d")]);
     let with = |change: fn(&mut WrapLabel)| {
         let mut other = label();
         change(&mut other);

@@ -130,7 +130,8 @@ impl ShrinkPass {
     /// # Errors
     /// [`super::StoreError`].
     pub fn next_batch(&mut self, store: &(impl ArchiveStore + ?Sized)) -> Read<Option<WriteBatch>> {
-        let (cutoff, rows) = (self.cutoff, store.shrink_candidates(self.position, SHRINK_REQUESTS_MAX)?);
+        let cutoff = self.cutoff;
+        let rows = store.shrink_candidates(self.position, SHRINK_REQUESTS_MAX)?;
         // One new row does not end the pass, because an ID that is reused for another intent keeps its old position.
         if rows.iter().all(|row| row.first_entry >= Some(cutoff.before_entry)) {
             return Ok(None);

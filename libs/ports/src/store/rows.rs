@@ -133,7 +133,8 @@ impl KeyRow {
         share: &[u8],
         at: UnixMillis,
     ) -> Self {
-        let (state, certificate) = (KeyState::Active, Some(certificate.to_vec()));
+        let state = KeyState::Active;
+        let certificate = Some(certificate.to_vec());
         Self { record, request, sealed_share: share.to_vec(), state, certificate, updated_at: at }
     }
 }

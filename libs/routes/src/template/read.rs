@@ -70,7 +70,8 @@ impl Parser<'_> {
 
     /// Reads lines of `key=value`, in which nothing is percent-encoded.
     fn form(&mut self, text: &str) -> Result<Node, BadRoute> {
-        let (mut members, mut end) = (Vec::new(), 0);
+        let mut members = Vec::new();
+        let mut end = 0;
         for line in text.split_inclusive('\n') {
             let start = end;
             end += line.len();
@@ -85,7 +86,8 @@ impl Parser<'_> {
     fn form_line(&mut self, line: &str, earlier: &[(String, Node)]) -> Result<(String, Node), String> {
         let (key, value) =
             line.split_once('=').ok_or("the line has no `=`; write `key=value`, or `#` and a comment")?;
-        let (key, value) = (key.trim(), value.trim());
+        let key = key.trim();
+        let value = value.trim();
         check_name(key, earlier)?;
         if key.is_empty() || !key.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.[]".contains(&byte)) {
             return Err(format!("{key:?} is not a key: use letters, digits and `_-.[]`, without percent-encoding"));

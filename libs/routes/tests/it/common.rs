@@ -21,7 +21,8 @@ pub fn seeded() -> Config {
 }
 
 pub fn card() -> CardData<'static> {
-    let (holder, transaction_id) = (Some("Zoë O'Neil"), Some("MCC0123"));
+    let holder = Some("Zoë O'Neil");
+    let transaction_id = Some("MCC0123");
     CardData { number: NUMBER.as_bytes(), expiry: Some((4, 2031)), holder, transaction_id, cvv: Some(b"737") }
 }
 
@@ -88,7 +89,8 @@ pub fn redactor() -> Redactor {
 
 /// Whether the caller receives a field with this text. Checks that the other process and the node's second check agree.
 pub fn is_returned(redactor: &Redactor, text: &str) -> bool {
-    let (body, listed) = (serde_json::json!({ "m": text }).to_string(), fields(&[("m", "/m")]));
+    let body = serde_json::json!({ "m": text }).to_string();
+    let listed = fields(&[("m", "/m")]);
     let returned = FilteredResponse { fields: values(&[("m", text)]), ..FilteredResponse::default() };
     let filtered =
         filter_response(body.as_bytes(), &listed, &Redactor::from_bytes(redactor.to_bytes().expose()).unwrap());

@@ -129,7 +129,8 @@ proptest! {
         let other = format!("400005{middle}5556");
         let given = values(&[("note", &guess)]);
         let [right, wrong] = [NUMBER, &other].map(|number| {
-            let (card, call) = (CardData { number: number.as_bytes(), ..card() }, call(None, &given));
+            let card = CardData { number: number.as_bytes(), ..card() };
+            let call = call(None, &given);
             (route(NOTE, TEMPLATE).render(&card, &call).err(), is_returned(&Redactor::new(&card, &call), &guess))
         });
         prop_assert_eq!(right, wrong);

@@ -85,7 +85,8 @@ fn values_must_fit_their_parameters() {
 
 #[test]
 fn the_amount_must_fit_the_route() {
-    let (with, without) = (route(AMOUNT, "a={{amount}}\nc={{currency}}"), route("", "a=1"));
+    let with = route(AMOUNT, "a={{amount}}\nc={{currency}}");
+    let without = route("", "a=1");
     let error = |route, amount| body(route, &card(), &call(amount, &Values::new())).unwrap_err().to_string();
     assert_eq!(error(&with, None), "`amount` is required by the route");
     assert_eq!(error(&with, amount(1, "USD")), "`currency` must be one of EUR, JPY");
@@ -105,7 +106,8 @@ proptest! {
         let params = "a = 'text:200', b = 'text:200'";
         let mut given = values(&[("a", &a)]);
         given.extend(b.clone().map(|b| ("b".into(), b)));
-        let (card, call) = (CardData { holder: Some(&holder), ..card() }, call(None, &given));
+        let card = CardData { holder: Some(&holder), ..card() };
+        let call = call(None, &given);
 
         let template = r#"{"a": "{{a}}", "o": {"b": "{{b?}}", "n": "{{card.number}}"}, "l": ["{{card.holder}}", 1]}"#;
         let sent = body(&route(params, template), &card, &call).unwrap();

@@ -8,7 +8,8 @@ use tally_tokenization::change::{DomainChange, RotatedKey};
 use tally_tokenization::pan::Form;
 
 fn calls() -> Vec<Call> {
-    let (token, card) = (CardToken::parse("tok_a").unwrap(), Digest([7; 32]));
+    let token = CardToken::parse("tok_a").unwrap();
+    let card = Digest([7; 32]);
     let import = Some(Import { id: RequestId([1; 16]), source: card });
     vec![
         Call::Tokenize { card },
@@ -38,7 +39,8 @@ fn calls_and_changes_round_trip_and_bit_flips_never_decode_to_the_same_value() {
         }
     }
     let keyed = RotatedKey::ALL.into_iter().flat_map(|key| {
-        let (rotate, pause) = (DomainChange::Rotate(key), DomainChange::Pause(key));
+        let rotate = DomainChange::Rotate(key);
+        let pause = DomainChange::Pause(key);
         [rotate, pause, DomainChange::Continue(key), DomainChange::Retire(key, 3)]
     });
     let whole = [DomainChange::Shred, DomainChange::Suspend, DomainChange::Resume, DomainChange::Delete];
@@ -66,7 +68,8 @@ fn error_names_the_out_of_range_field() {
 
 #[test]
 fn commitment_covers_salt_card_and_subject() {
-    let (salt, subject) = ([1; 32], Subject::parse("c-1").unwrap());
+    let salt = [1; 32];
+    let subject = Subject::parse("c-1").unwrap();
     let all = [
         commitment(&salt, b"4111", None),
         commitment(&[2; 32], b"4111", None),

@@ -128,7 +128,8 @@ fn a_verification_code_behind_the_number_is_never_read_as_part_of_it() {
     for number in PUBLISHED.iter().flat_map(|(_, numbers)| *numbers) {
         let fours = number.as_bytes().chunks(4).map(|group| std::str::from_utf8(group).unwrap()).collect::<Vec<_>>();
         assert_eq!(revealed(&fours.join(" "), Form::Full), *number);
-        let ((first, rest), last) = (number.split_at(4), number.split_at(10).1);
+        let (first, rest) = number.split_at(4);
+        let last = number.split_at(10).1;
         let six = format!("{first}-{}-{last}", rest.split_at(6).0);
         assert_eq!(revealed(&six, Form::Full), *number);
     }
@@ -169,7 +170,8 @@ fn masking_hides_at_least_four_digits() {
         let part = revealed(&text, Form::BinLast4);
         assert_eq!(part.len(), length);
         assert!(part.matches('*').count() >= 4, "{part}");
-        let (bin, last4) = (pan(&text).bin().unwrap(), pan(&text).last4().unwrap());
+        let bin = pan(&text).bin().unwrap();
+        let last4 = pan(&text).last4().unwrap();
         assert!(part.starts_with(bin.as_str()) && part.ends_with(last4.as_str()));
     }
 }

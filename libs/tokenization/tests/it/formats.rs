@@ -171,7 +171,8 @@ fn stuck_rng_never_yields_a_pan() {
 
 #[test]
 fn symbols_are_roughly_uniformly_distributed() {
-    let (mut rng, mut counts) = (rng(3), [0_u32; 128]);
+    let mut rng = rng(3);
+    let mut counts = [0_u32; 128];
     let draws = 3_600;
     for _ in 0..draws {
         let token = Format::Bin6Last4Alnum.draw(&acme(), &pan(VISA), &mut rng).unwrap();
@@ -201,7 +202,8 @@ fn buckets_are_tracked_only_for_formats_that_can_be_exhausted() {
 proptest! {
     #[test]
     fn generated_tokens_are_valid_never_look_like_pans_and_rarely_collide(stem in "[1-9][0-9]{10,17}", seed: u64) {
-        let (text, mut rng) = (with_check_digit(&stem), rng(seed));
+        let text = with_check_digit(&stem);
+        let mut rng = rng(seed);
         for format in Format::ALL {
             let drawn: Result<BTreeSet<_>, _> =
                 (0..8).map(|_| format.draw(&acme(), &pan(&text), &mut rng)).collect();

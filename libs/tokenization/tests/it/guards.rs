@@ -104,7 +104,9 @@ proptest! {
     fn no_window_holds_more_than_the_limit(asked in prop::collection::vec((0_usize..6, 0_u64..40), 1..60)) {
         let cards: Vec<Pan> = (0..6).map(neighbour).collect();
         let limits = GuardLimits { distinct_max: 3, window_ms: 100, buckets_max: 10 };
-        let (mut g, mut now, mut answered) = (guard(limits), T, Vec::new());
+        let mut g = guard(limits);
+        let mut now = T;
+        let mut answered = Vec::new();
         for (card, later) in asked {
             now = now.plus(later);
             if g.check_query(&client("a"), &cards[card], now).is_ok() {

@@ -50,8 +50,11 @@ fn wrap(key: &str, value: &str) -> Vec<u8> {
 fn domain(name: &str) -> Vec<u8> {
     let mut domain = acme();
     domain.name = DomainName::parse(name).unwrap();
-    let (home, format) = (NodeName::parse("node-1").unwrap(), Format::Opaque);
-    let (reuse, keeping, brands) = (Reuse::Random, Reversibility::OneWay, BTreeSet::new());
+    let home = NodeName::parse("node-1").unwrap();
+    let format = Format::Opaque;
+    let reuse = Reuse::Random;
+    let keeping = Reversibility::OneWay;
+    let brands = BTreeSet::new();
     DomainSpec { domain, home, format, reuse, keeping, life_s: None, brands }.to_bytes()
 }
 
@@ -82,7 +85,8 @@ fn pan_in_a_plaintext_field_is_detected_and_the_field_is_named() {
 
 #[test]
 fn data_unwraps_with_every_context_that_the_first_release_accepted() {
-    let (blob, version) = (Digest([7; 32]), None);
+    let blob = Digest([7; 32]);
+    let version = None;
     let has_pan = |value: &str, call| {
         let context = EncryptionContext::from_pairs([("of".to_owned(), value.to_owned())]).unwrap();
         field_with_pan(&intent(ContentKind::WrapSpec, WrapSpec { context, call }.to_bytes())).is_some()

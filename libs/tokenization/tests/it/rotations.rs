@@ -65,7 +65,8 @@ proptest! {
     /// Pages of any size, with stops anywhere: every token is done once.
     #[test]
     fn every_token_is_processed_exactly_once(tokens in prop::collection::btree_set("[a-z]{1,4}", 0..60), sizes in prop::collection::vec(1_usize..9, 60)) {
-        let (mut stored, mut done) = (row(RotationState::Running, None), Vec::new());
+        let mut stored = row(RotationState::Running, None);
+        let mut done = Vec::new();
         for size in sizes {
             let running = match Rotation::from_row(acme(), stored.clone()) {
                 Rotation::Running(running) => running,

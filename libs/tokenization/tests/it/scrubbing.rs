@@ -68,7 +68,8 @@ fn published_numbers_are_found_with_and_without_separators() {
 /// investigation.
 #[test]
 fn digests_ids_tokens_and_timestamps_are_not_scrubbed() {
-    let (mut rng, mut fired) = (rng(9), [0_u64; 7]);
+    let mut rng = rng(9);
+    let mut fired = [0_u64; 7];
     const SAMPLES: u64 = 20_000;
     for _ in 0..SAMPLES {
         let digest: [u8; 32] = rng.random();

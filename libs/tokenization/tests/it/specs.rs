@@ -90,7 +90,8 @@ fn a_domain_says_which_card_numbers_are_too_short_for_its_format_and_why() {
         let brands = brands.iter().copied().collect();
         DomainSpec { format, brands, ..spec() }.check().unwrap()
     };
-    let (any, visa) = (of(Format::Bin8Last4Alnum, &[]), of(Format::Bin8Last4Alnum, &[Brand::Visa]));
+    let any = of(Format::Bin8Last4Alnum, &[]);
+    let visa = of(Format::Bin8Last4Alnum, &[Brand::Visa]);
     for checked in [any, visa] {
         let message = checked.too_small().unwrap().to_string();
         assert!(message.contains("36^3 - 10^3 = 45656 tokens for a card number of 15 digits"), "{message}");

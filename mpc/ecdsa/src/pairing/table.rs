@@ -84,7 +84,8 @@ impl Pairings {
             let Peer { generation, rate_limit } = peer;
             rate_limit.lock().set_time(now);
             let new = || {
-                let (nonce, rate_limit) = (random_bytes(rng), rate_limit.clone());
+                let nonce = random_bytes(rng);
+                let rate_limit = rate_limit.clone();
                 let (is_retired, contents) = Default::default();
                 Arc::new(Generation { nonce, created: now, rate_limit, is_retired, contents })
             };

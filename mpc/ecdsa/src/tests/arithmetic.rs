@@ -53,7 +53,8 @@ fn bits_are_numbered_from_the_lowest() {
 
 #[test]
 fn the_check_of_a_row_is_the_combination_of_section_8_3() {
-    let (transcript, matrix) = (Digest([1; 32]), [2; 96]);
+    let transcript = Digest([1; 32]);
+    let matrix = [2; 96];
     let hash = TaggedHash::new("tally/v1/ecdsa/vole/matrix").field(&transcript.0).field(&matrix).finish();
     let theta = |n: u8| reduce(TaggedHash::new("tally/v1/ecdsa/vole/theta").field(&hash.0).field(&[n]).finish().0);
     let row = [3, 4, 5].map(|byte| reduce([byte; 32]));
@@ -81,7 +82,8 @@ fn the_checksum_is_right_for_every_pair_of_single_bits() {
 #[test]
 fn every_single_bit_is_transposed() {
     for (i, j) in (0..BASE_OTS).flat_map(|i| (0..BASE_OTS).map(move |j| (i, j))) {
-        let (mut matrix, mut expected) = ([0; BASE_OTS], [0; BASE_OTS]);
+        let mut matrix = [0; BASE_OTS];
+        let mut expected = [0; BASE_OTS];
         (matrix[i], expected[j]) = (1 << j, 1 << i);
         transpose(&mut matrix);
         assert_eq!(matrix, expected, "bit {j} of block {i}");

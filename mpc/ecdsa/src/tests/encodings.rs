@@ -91,7 +91,8 @@ fn in_a_presignature_and_its_opening() {
     refuses_damage(signers.start(Request::Later).body(CHEATER, VICTIM), &[], &[], multiply);
 
     let mut round = signers.start(Request::Fixed).next(AwaitingExtensions::multiply).unwrap();
-    let (valid, victim) = (round.body(CHEATER, VICTIM).to_vec(), round.state(VICTIM));
+    let valid = round.body(CHEATER, VICTIM).to_vec();
+    let victim = round.state(VICTIM);
     let points = [offsets::PK, offsets::GAMMA_V, offsets::OPENING, offsets::GAMMA_U];
     let scalars = [0, 32, 64, offsets::ETA - 32, offsets::ETA, offsets::PSI];
     refuses_damage(&valid, &points, &scalars, |body| copy(victim).finish(&[(party(CHEATER), body)].into()).err());
@@ -109,9 +110,11 @@ fn in_a_presignature_and_its_opening() {
 
 #[test]
 fn in_the_setup_of_a_pairing() {
-    let (mut victim, cheater) = (Node::new(VICTIM, CHEATER, 1), party(CHEATER));
+    let mut victim = Node::new(VICTIM, CHEATER, 1);
+    let cheater = party(CHEATER);
     refuses_damage(&offer(1), &[], &[], |body| victim.handshake().receive_offer(cheater, body).err());
-    let (mut setup, refusal) = (simple_setup(), Err(Check::Encoding.failed(cheater)));
+    let mut setup = simple_setup();
+    let refusal = Err(Check::Encoding.failed(cheater));
     assert_eq!(victim.handshake().receive_setup(cheater, &setup), refusal, "a setup before the offer");
 
     let (mut handshake, _) = victim.answer(&offer(1));

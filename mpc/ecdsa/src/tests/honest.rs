@@ -30,7 +30,8 @@ fn sign(signers: &Signers, request: Request) {
     }
     .unwrap();
     assert!(opened.iter().all(|share| share.big_r == opened[0].big_r));
-    let (digest, r) = ([0xd1; 32], reduce(opened[0].big_r.to_affine().x().into()));
+    let digest = [0xd1; 32];
+    let r = reduce(opened[0].big_r.to_affine().x().into());
     let w: Scalar = opened.iter().map(|share| reduce(digest) * share.phi + r * share.v).sum();
     let u: Scalar = opened.iter().map(|share| share.u).sum();
     let signature = Signature::from_scalars(r, w * u.invert().unwrap()).unwrap().normalize_s();

@@ -130,8 +130,12 @@ pub fn copy(signer: &AwaitingProducts) -> AwaitingProducts {
     let State { session, me, request, public_key, ref own, ref peers } = signer.state;
     let copy_peer = |peer: &Peer| {
         let rows = Rows { transcript: peer.ots.rows.transcript, rows: peer.ots.rows.rows.clone() };
-        let (pairing, ots) = (peer.pairing.clone(), Box::new(BobOts { x: peer.ots.x, rows }));
-        let (chi, mask, c, opening) = (peer.chi.clone(), peer.mask.clone(), peer.c.clone(), peer.opening.clone());
+        let pairing = peer.pairing.clone();
+        let ots = Box::new(BobOts { x: peer.ots.x, rows });
+        let chi = peer.chi.clone();
+        let mask = peer.mask.clone();
+        let c = peer.c.clone();
+        let opening = peer.opening.clone();
         Box::new(Peer { pairing, ots, chi, mask, c, opening })
     };
     let peers = peers.iter().map(|(party, peer)| (*party, copy_peer(peer))).collect();
@@ -141,7 +145,8 @@ pub fn copy(signer: &AwaitingProducts) -> AwaitingProducts {
 
 /// Round 1 of a key generation.
 pub fn start_keygen(t: u32, n: u32, seed: u64) -> Round<AwaitingCommitments> {
-    let (threshold, rng) = (Threshold::new(t, n).unwrap(), &mut rng(seed));
+    let threshold = Threshold::new(t, n).unwrap();
+    let rng = &mut rng(seed);
     threshold.parties().map(|me| (me.get(), keygen::start(SESSION, threshold, me, rng))).collect()
 }
 
@@ -177,8 +182,10 @@ impl Signers {
         };
         for (position, lower) in indices.iter().enumerate() {
             for upper in &indices[position + 1..] {
-                let (id, zero) = (Digest(random_bytes(rng)), random_bytes(rng));
-                let ((lower_alice, upper_bob), (upper_alice, lower_bob)) = (deal_seeds(rng), deal_seeds(rng));
+                let id = Digest(random_bytes(rng));
+                let zero = random_bytes(rng);
+                let (lower_alice, upper_bob) = deal_seeds(rng);
+                let (upper_alice, lower_bob) = deal_seeds(rng);
                 this.pair(*lower, *upper, Secrets { id, alice: lower_alice, bob: lower_bob, zero: zero.into() });
                 this.pair(*upper, *lower, Secrets { id, alice: upper_alice, bob: upper_bob, zero: zero.into() });
             }
@@ -188,7 +195,8 @@ impl Signers {
 
     fn pair(&mut self, me: u8, peer: u8, secrets: Secrets) {
         let is_retired = self.is_retired.entry((me, peer)).or_default().clone();
-        let (own, other) = (End { name: &name(me), nonce: &[0; 32] }, End { name: &name(peer), nonce: &[0; 32] });
+        let own = End { name: &name(me), nonce: &[0; 32] };
+        let other = End { name: &name(peer), nonce: &[0; 32] };
         let pairing = Pairing::new(own, other, is_retired);
         *pairing.state.lock() = State::Ready { setup: Body::default(), secrets: Box::new(secrets) };
         self.paired.get_mut(&me).unwrap().0.insert(party(peer), Arc::new(pairing));
@@ -209,7 +217,8 @@ impl Signers {
     }
 
     pub fn signer(&self, me: u8, session: Digest, request: Request) -> Signer<'_> {
-        let (share, paired) = (&self.shares[&me], &self.paired[&me]);
+        let share = &self.shares[&me];
+        let paired = &self.paired[&me];
         Signer { session, me: party(me), share, public_key: &self.public_key, paired, request }
     }
 
@@ -261,7 +270,8 @@ impl Node {
     }
 
     pub fn handshake_at(&mut self, key: &str, now: u64) -> Handshake {
-        let (key, peers) = (KeyName::parse(key).unwrap(), [(party(self.peer), &name(self.peer))]);
+        let key = KeyName::parse(key).unwrap();
+        let peers = [(party(self.peer), &name(self.peer))];
         self.table.handshake(&key, &name(self.me), peers, UnixMillis(now), &mut self.rng)
     }
 
@@ -289,7 +299,8 @@ impl Node {
     /// Runs the handshake of one session at both nodes.
     pub fn pair_with(&mut self, other: &mut Self) -> [Paired; 2] {
         let offers = (self.offer(), other.offer());
-        let ((mut own, own_setup), (mut others, other_setup)) = (self.answer(&offers.1), other.answer(&offers.0));
+        let (mut own, own_setup) = self.answer(&offers.1);
+        let (mut others, other_setup) = other.answer(&offers.0);
         assert_eq!(own_setup.is_some(), other_setup.is_some(), "only one node waits for a setup");
         if let Some((own_setup, other_setup)) = own_setup.zip(other_setup) {
             own.receive_setup(party(other.me), &other_setup).unwrap();

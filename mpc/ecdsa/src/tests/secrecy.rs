@@ -36,10 +36,12 @@ fn base_ots_hash_to_the_curve_by_rfc_9380() {
 #[test]
 fn alice_gets_exactly_one_of_bobs_seeds_and_a_restart_gives_other_secrets() {
     let mut peer = Node::new(CHEATER, VICTIM, 1);
-    let (mut seeds, mut others) = (Vec::new(), Vec::new());
+    let mut seeds = Vec::new();
+    let mut others = Vec::new();
     for process in [2, 3] {
         let [own, peers] = Node::new(VICTIM, CHEATER, process).pair_with(&mut peer);
-        let (own, peers) = (&own.0[&party(CHEATER)], &peers.0[&party(VICTIM)]);
+        let own = &own.0[&party(CHEATER)];
+        let peers = &peers.0[&party(VICTIM)];
         for (alice, bob) in [(own, peers), (peers, own)] {
             let (delta, chosen) = with_secrets(alice, |secrets| (secrets.alice.delta, secrets.alice.seeds.clone()));
             let pairs = with_secrets(bob, |secrets| secrets.bob.0.clone());
@@ -57,7 +59,8 @@ fn alice_gets_exactly_one_of_bobs_seeds_and_a_restart_gives_other_secrets() {
 #[test]
 fn no_pad_repeats_across_rows_columns_directions_or_presignatures() {
     let signers = Signers::dealt(&[VICTIM, CHEATER]);
-    let (mut pads, mut blocks) = (Vec::new(), Vec::new());
+    let mut pads = Vec::new();
+    let mut blocks = Vec::new();
     for (session, (alice, bob)) in [SESSION, Digest([2; 32])].into_iter().flat_map(|id| DIRECTIONS.map(|way| (id, way)))
     {
         let x = [0, Block::MAX, 0x5a, 1 << 127, 7];
@@ -103,7 +106,8 @@ fn nothing_before_the_opening_contains_a_secret_or_the_nonce_point() {
     let x_of = |point: ProjectivePoint| *encode_point(&point).last_chunk().unwrap();
 
     let state = &round.state(VICTIM).state;
-    let (own, peer) = (&state.own, &state.peers[&party(CHEATER)]);
+    let own = &state.own;
+    let peer = &state.peers[&party(CHEATER)];
     assert!(is_sent(&x_of(own.pk)) && is_sent(&x_of(times_generator(&peer.c[1]))), "the search finds pk and Γv");
     assert!(!is_sent(&x_of(own.big_r)) && !is_sent(&x_of(times_generator(&peer.c[0]))) && !is_sent(&own.salt));
     for scalar in [own.k, own.phi, own.sk, *peer.chi, *peer.mask, peer.c[0], peer.c[1], **signers.shares[&VICTIM].0] {
@@ -149,7 +153,8 @@ fn bits_of_delta(signers: &Signers, value: Block) -> impl Iterator<Item = u8> + 
 #[test]
 fn right_guesses_about_delta_are_answered_only_until_the_first_wrong_one() {
     let signers = Signers::dealt(&[VICTIM, CHEATER]);
-    let (right, wrong) = (Vec::from_iter(bits_of_delta(&signers, 0)), Vec::from_iter(bits_of_delta(&signers, 1)));
+    let right = Vec::from_iter(bits_of_delta(&signers, 0));
+    let wrong = Vec::from_iter(bits_of_delta(&signers, 1));
     let answers = [right[0], wrong[0], right[1], wrong[1]].map(|bit| guess(&signers, bit)).map(answer);
     let [failed, refused] = [Check::Extension, Check::PairingAlive].map(|check| Some(check.failed(party(CHEATER))));
     assert_eq!(answers, [None, failed, refused, refused]);
@@ -161,7 +166,8 @@ fn right_guesses_about_delta_are_answered_only_until_the_first_wrong_one() {
 fn of_64_parallel_guesses_about_delta_only_one_wrong_one_is_answered() {
     let signers = Signers::dealt(&[VICTIM, CHEATER]);
     let wrong: BTreeSet<u8> = bits_of_delta(&signers, 1).collect();
-    let (guesses, barrier) = (Vec::from_iter((0..64).map(|bit| guess(&signers, bit))), &Barrier::new(64));
+    let guesses = Vec::from_iter((0..64).map(|bit| guess(&signers, bit)));
+    let barrier = &Barrier::new(64);
     let answers: Vec<Option<Abort>> = std::thread::scope(|scope| {
         let send = |guess| {
             scope.spawn(move || {

@@ -73,7 +73,8 @@ fn a_peer_can_cause_32_pairings_at_once_and_then_4_a_second() {
 
 #[test]
 fn a_handshake_waits_for_every_peer() {
-    let (key, names) = (KeyName::parse("key").unwrap(), [name(2), name(3)]);
+    let key = KeyName::parse("key").unwrap();
+    let names = [name(2), name(3)];
     let peers = [party(2), party(3)].into_iter().zip(&names);
     let mut handshake = Pairings::default().handshake(&key, &name(1), peers, UnixMillis(NOW), &mut rng(1));
     let [second, third, stranger] = [2, 3, 4].map(|peer| handshake.offer(party(peer)));
@@ -90,10 +91,13 @@ fn a_handshake_waits_for_every_peer() {
 
 #[test]
 fn concurrent_sessions_share_one_setup_and_later_ones_need_none() {
-    let (mut node, mut peer) = (Node::new(1, 2, 1), Node::new(2, 1, 2));
-    let (own_offer, peer_offer) = (node.offer(), peer.offer());
+    let mut node = Node::new(1, 2, 1);
+    let mut peer = Node::new(2, 1, 2);
+    let own_offer = node.offer();
+    let peer_offer = peer.offer();
     let (mut peers, peer_setup) = peer.answer(&own_offer);
-    let (peer_setup, sessions) = (&peer_setup.unwrap(), [(); 4].map(|()| node.handshake()));
+    let peer_setup = &peer_setup.unwrap();
+    let sessions = [(); 4].map(|()| node.handshake());
     let run = |mut handshake: Handshake, seed: u64| {
         handshake.receive_offer(party(2), &peer_offer).unwrap();
         let setup = handshake.setups(&mut rng(seed)).unwrap().remove(&party(2)).unwrap();
@@ -118,7 +122,8 @@ fn concurrent_sessions_share_one_setup_and_later_ones_need_none() {
 
 #[test]
 fn a_late_session_of_a_peers_old_process_does_not_displace_the_new_pairing() {
-    let (mut node, mut peer) = (Node::new(1, 2, 1), Node::new(2, 1, 2));
+    let mut node = Node::new(1, 2, 1);
+    let mut peer = Node::new(2, 1, 2);
     let (mut late, old_setup) = node.answer(&offer(1));
     let [new, _] = node.pair_with(&mut peer);
     late.receive_setup(party(2), &simple_setup()).unwrap();
@@ -134,7 +139,9 @@ fn a_late_session_of_a_peers_old_process_does_not_displace_the_new_pairing() {
 #[test]
 fn destroying_a_pairing_stops_its_sessions_and_replaces_the_nonce() {
     let (mut node, paired) = paired_node();
-    let (old_offer, mut waiting, (mut answered, _)) = (node.offer(), node.handshake(), node.answer(&offer(1)));
+    let old_offer = node.offer();
+    let mut waiting = node.handshake();
+    let (mut answered, _) = node.answer(&offer(1));
     paired.0[&party(2)].destroy();
     let refusal = Some(Check::PairingAlive.failed(party(2)));
     waiting.receive_offer(party(2), &offer(1)).unwrap();

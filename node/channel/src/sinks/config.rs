@@ -173,7 +173,8 @@ impl Sink {
     }
 
     fn check(&self) -> anyhow::Result<()> {
-        let (kind, is_nats) = (self.kind, self.kind == SinkKind::Nats);
+        let kind = self.kind;
+        let is_nats = self.kind == SinkKind::Nats;
         ensure!(
             !(kind.is_chat() && self.url.is_some()),
             "a chat webhook URL is a secret: store it in a file, and set `url_file` instead of `url`"

@@ -67,7 +67,8 @@ async fn an_hmac_covers_the_request_as_it_is_received_and_is_withheld_with_the_d
         });
         assert_eq!(rig.forward().await.unwrap().filtered.withheld, ["authorization", "digest", "echo", "signature"]);
         let request = rig.server.received().pop().unwrap();
-        let (headers, digest) = (request.headers, Sha256::digest(&request.body));
+        let headers = request.headers;
+        let digest = Sha256::digest(&request.body);
         let ms: u64 = headers["x-time"].parse().unwrap();
         let signed = format!(
             "POST {}/v1/pay?mode=test\n{KEY}\napplication/json\n{}\n{}\n{}\n{}\n{}.",
@@ -97,7 +98,8 @@ async fn a_client_certificate_works_alone_and_with_a_header() {
             settings.tls.chain = vec![der(&rig.server.client_cert)];
             secrets.tls_key = Some(SecretBytes::new(key.secret_der().into()));
             if is_alone {
-                (settings.auth, secrets.auth) = (Auth::Mtls, None);
+                settings.auth = Auth::Mtls;
+                secrets.auth = None;
             }
         });
         assert_eq!(rig.forward().await.unwrap().status, 200);

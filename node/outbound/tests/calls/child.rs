@@ -19,7 +19,8 @@ fn lie(status: u16) -> anyhow::Result<()> {
     let mut socket = UnixStream::from(std::io::stdin().as_fd().try_clone_to_owned()?);
     let fields = [("id", "ch_1"), ("echo", "4242 4242 4242 4242"), ("unlisted", "text")];
     let filtered = FilteredResponse { fields: fields.map(|(n, v)| (n.into(), v.into())).into(), ..Default::default() };
-    let (confined, connected) = (vec![0], vec![0, 0]);
+    let confined = vec![0];
+    let connected = vec![0, 0];
     let response = postcard::to_stdvec(&(0_u64, 2_u8, status, filtered))?;
     // Each message is followed by the number of frames to await. The last wait ends with the link.
     for (message, orders) in [(confined, 2), (connected, 1), (response, usize::MAX)] {

@@ -46,7 +46,8 @@ async fn proxy(status: u16, port: u16) -> (String, JoinHandle<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let serve = async move {
-        let (mut client, mut request) = (listener.accept().await.unwrap().0, String::new());
+        let mut client = listener.accept().await.unwrap().0;
+        let mut request = String::new();
         while !request.ends_with("\r\n\r\n") {
             request.push(client.read_u8().await.unwrap().into());
         }
@@ -61,11 +62,14 @@ async fn proxy(status: u16, port: u16) -> (String, JoinHandle<String>) {
 #[tokio::test]
 async fn a_proxy_gets_the_name_and_cannot_divert_the_request() {
     let mut rig = Rig::unconfigured(Tls::Modern).await;
-    let (port, impostor) = (rig.server.port, TestProcessor::start(Tls::Modern).unwrap());
+    let port = rig.server.port;
+    let impostor = TestProcessor::start(Tls::Modern).unwrap();
     rig.route = route("localhost", port, "60s");
     let use_proxy = |url| {
         rig.configure(|settings, secrets| {
-            (settings.host, settings.allow, settings.proxy) = ("localhost".into(), Vec::new(), Some(url));
+            settings.host = "localhost".into();
+            settings.allow = Vec::new();
+            settings.proxy = Some(url);
             secrets.proxy = secret("Aladdin:open sesame");
         });
     };

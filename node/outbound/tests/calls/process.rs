@@ -62,7 +62,8 @@ async fn a_paused_process_is_replaced_and_sends_nothing_after_the_timeout() {
     let rig = Rig::start().await;
     let hurried = route("127.0.0.1", rig.server.port, "1s");
     // The second connection keeps the process from being killed.
-    let (connection, _other) = (rig.outbound.connect(&hurried).await.unwrap(), rig.connect().await);
+    let connection = rig.outbound.connect(&hurried).await.unwrap();
+    let _other = rig.connect().await;
     let paused = only_child().await;
     kill_process(paused, Signal::STOP).unwrap();
     assert_eq!(send(connection, hurried).await, Err(InDoubt::TimedOut));
@@ -75,7 +76,8 @@ async fn a_paused_process_is_replaced_and_sends_nothing_after_the_timeout() {
 #[tokio::test]
 async fn a_reload_applies_to_new_calls_and_ends_the_old_process_after_its_last_call() {
     let rig = Rig::start().await;
-    let (earlier, old) = (rig.connect().await, only_child().await);
+    let earlier = rig.connect().await;
+    let old = only_child().await;
     rig.configure(|_, secrets| secrets.auth = secret("sk_renewed"));
     rig.forward().await.unwrap();
     assert_eq!(send(earlier, rig.route.clone()).await.unwrap().status, 200);

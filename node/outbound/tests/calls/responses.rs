@@ -20,7 +20,8 @@ fn chunked(body: &str) -> Behavior {
 #[tokio::test]
 async fn every_kind_of_response_ends_its_call_after_one_request() {
     let rig = Rig::start().await;
-    let (largest, too_large) = (body(RESPONSE_MAX_BYTES), body(RESPONSE_MAX_BYTES + 1));
+    let largest = body(RESPONSE_MAX_BYTES);
+    let too_large = body(RESPONSE_MAX_BYTES + 1);
     let unreadable = |status, why| Ok((status, Some(why)));
     let cases = [
         (Behavior::Respond(503, largest.clone().into()), Ok((503, None))),

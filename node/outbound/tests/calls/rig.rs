@@ -40,7 +40,8 @@ impl Rig {
     }
 
     pub async fn unconfigured(tls: Tls) -> Self {
-        let (turn, server) = (TURN.lock().await, TestProcessor::start(tls).unwrap());
+        let turn = TURN.lock().await;
+        let server = TestProcessor::start(tls).unwrap();
         let route = route("127.0.0.1", server.port, "60s");
         Self { outbound: Outbound::with_program(tally_checkout::program(CHILD)), server, route, _turn: turn }
     }

@@ -58,7 +58,8 @@ pub(super) fn run(state: &LeaseState, replica: &Replica) {
 
 impl Maintenance<'_> {
     fn round(&mut self) -> Result<(), ReplicaError> {
-        let (state, replica) = (self.state, self.replica);
+        let state = self.state;
+        let replica = self.replica;
         // Nothing is known about the followers before the keeper thread's first report.
         if state.status.lock().replicas.is_empty() {
             return Ok(());
@@ -101,7 +102,8 @@ impl Maintenance<'_> {
 
 /// Appends the digests of the whole store to the journal, and returns the number of the last entry.
 fn publish_digests(replica: &Replica) -> Result<u64, ReplicaError> {
-    let (mut comparison, mut last) = (replica.store.comparison()?, 0);
+    let mut comparison = replica.store.comparison()?;
+    let mut last = 0;
     while let Some(position) = comparison.publish_next()? {
         last = position.seq;
         std::thread::sleep(RANGE_PAUSE);

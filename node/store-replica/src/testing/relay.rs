@@ -26,15 +26,19 @@ impl Relay {
 
     /// Passes connections on to this port.
     pub fn to(target: u16) -> Self {
-        let (listener, state) = (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::<State>::default());
-        let (port, shared) = (listener.local_addr().unwrap().port(), state.clone());
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let state = Arc::<State>::default();
+        let port = listener.local_addr().unwrap().port();
+        let shared = state.clone();
         std::thread::spawn(move || {
             for client in listener.incoming().flatten() {
                 let Ok(server) = TcpStream::connect(("127.0.0.1", target)) else { continue };
                 let drop_response = Arc::new(AtomicBool::new(false));
                 for (from, to, is_upstream) in [(&client, &server, true), (&server, &client, false)] {
-                    let (from, to, state, drop_response) =
-                        (from.try_clone().unwrap(), to.try_clone().unwrap(), shared.clone(), drop_response.clone());
+                    let from = from.try_clone().unwrap();
+                    let to = to.try_clone().unwrap();
+                    let state = shared.clone();
+                    let drop_response = drop_response.clone();
                     std::thread::spawn(move || forward(from, to, is_upstream, &state, &drop_response));
                 }
             }

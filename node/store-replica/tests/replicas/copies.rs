@@ -28,7 +28,8 @@ fn snapshot_id(server: &Postgres) -> String {
 
 /// Stores a share, or overwrites it.
 fn put_share(owner: &Ownership, byte: u8) {
-    let (name, request) = (KeyName::parse("hot").unwrap(), RequestId([1; 16]));
+    let name = KeyName::parse("hot").unwrap();
+    let request = RequestId([1; 16]);
     let write = Write::PutPendingKey { name, request, record: vec![byte], sealed_share: vec![byte], at: UnixMillis(1) };
     let pending = owner.replica().store.commit(WriteBatch { writes: vec![write], log_entries: Vec::new() });
     tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(pending).unwrap();
@@ -37,7 +38,8 @@ fn put_share(owner: &Ownership, byte: u8) {
 #[test]
 fn follower_with_a_changed_missing_or_extra_row_is_reported_and_does_not_take_over() {
     let server = Postgres::start(free_port());
-    let (a, good) = (Machine::first(&[server.port]), Machine::new("good", &[server.port]));
+    let a = Machine::first(&[server.port]);
+    let good = Machine::new("good", &[server.port]);
     let owner = a.become_owner();
     commit(&owner.replica().store, (0..300).map(log_entry).collect()).unwrap();
     let faults = [
@@ -53,7 +55,8 @@ fn follower_with_a_changed_missing_or_extra_row_is_reported_and_does_not_take_ov
     });
     owner.end_startup();
     // Writes continue during the comparison.
-    let (mut follower, mut count) = (Follower::new(good.open(), Vec::new()), 300);
+    let mut follower = Follower::new(good.open(), Vec::new());
+    let mut count = 300;
     eventually("an intact copy matches", || {
         append(&owner, count..count + 1);
         count += 1;
@@ -74,8 +77,11 @@ fn follower_with_a_changed_missing_or_extra_row_is_reported_and_does_not_take_ov
 #[test]
 fn damaged_owner_does_not_replace_the_good_snapshot_and_the_operator_can_choose_a_follower() {
     let server = Postgres::start(free_port());
-    let (a, b) = (Machine::first(&[server.port]), Machine::new("b", &[server.port]));
-    let (owner, follower, good_snapshot) = (a.become_owner(), b.open(), snapshot_id(&server));
+    let a = Machine::first(&[server.port]);
+    let b = Machine::new("b", &[server.port]);
+    let owner = a.become_owner();
+    let follower = b.open();
+    let good_snapshot = snapshot_id(&server);
     append(&owner, 0..3);
     put_share(&owner, 1);
     server.sql(DB, A_DAY_PASSES);
@@ -102,8 +108,11 @@ fn damaged_owner_does_not_replace_the_good_snapshot_and_the_operator_can_choose_
 #[test]
 fn day_old_snapshot_is_replaced_only_after_an_erasure() {
     let server = Postgres::start(free_port());
-    let (a, b) = (Machine::first(&[server.port]), Machine::new("b", &[server.port]));
-    let (owner, follower, first) = (a.become_owner(), b.open(), snapshot_id(&server));
+    let a = Machine::first(&[server.port]);
+    let b = Machine::new("b", &[server.port]);
+    let owner = a.become_owner();
+    let follower = b.open();
+    let first = snapshot_id(&server);
     append(&owner, 0..3);
     server.sql(DB, A_DAY_PASSES);
     owner.end_startup();

@@ -8,8 +8,12 @@ fn commits_missing_on_a_promoted_standby_are_restored_from_the_longest_copy() {
     let mut primary = Postgres::start(free_port());
     let mut standby = primary.standby(free_port());
     let ports = [primary.port, standby.port];
-    let (a, short, long) = (Machine::first(&ports), Machine::new("short", &ports), Machine::new("long", &ports));
-    let (owner, short, long) = (a.become_owner(), (short.open(), short), (long.open(), long));
+    let a = Machine::first(&ports);
+    let short = Machine::new("short", &ports);
+    let long = Machine::new("long", &ports);
+    let owner = a.become_owner();
+    let short = (short.open(), short);
+    let long = (long.open(), long);
     append(&owner, 0..4);
     follower_state(&short.0);
     standby.wait_until(DB, "SELECT count(*) = 1 FROM pg_class WHERE relname = 'tally_owner'");
@@ -49,8 +53,10 @@ fn commits_missing_on_a_promoted_standby_are_restored_from_the_longest_copy() {
 #[test]
 fn copy_that_diverged_from_the_journal_is_rejected_and_preserved() {
     let server = Postgres::start(free_port());
-    let (a, b) = (Machine::first(&[server.port]), Machine::new("b", &[server.port]));
-    let (owner, other) = (a.become_owner(), b.open());
+    let a = Machine::first(&[server.port]);
+    let b = Machine::new("b", &[server.port]);
+    let owner = a.become_owner();
+    let other = b.open();
     append(&owner, 0..2);
     follower_state(&other);
     append(&owner, 2..4);

@@ -10,8 +10,10 @@ use tally_store_replica::{LeaseLoss, move_out};
 fn repeated_disconnects_during_append_lose_and_duplicate_nothing() {
     let server = Postgres::start(free_port());
     let relay = Relay::to(server.port);
-    let (a, b) = (Machine::first(&[relay.port]), Machine::new("b", &[server.port]));
-    let (owner, mut rng) = (a.become_owner(), StdRng::seed_from_u64(21));
+    let a = Machine::first(&[relay.port]);
+    let b = Machine::new("b", &[server.port]);
+    let owner = a.become_owner();
+    let mut rng = StdRng::seed_from_u64(21);
     for n in 0..1_000 {
         relay.break_next_append(rng.random());
         append(&owner, n..n + 1);
@@ -26,8 +28,10 @@ fn repeated_disconnects_during_append_lose_and_duplicate_nothing() {
 #[test]
 fn an_owner_that_was_replaced_writes_nothing_and_confirms_nothing() {
     let server = Postgres::start(free_port());
-    let (a, b) = (Machine::first(&[server.port]), Machine::new("b", &[server.port]));
-    let (old, follower) = (a.become_owner(), b.open());
+    let a = Machine::first(&[server.port]);
+    let b = Machine::new("b", &[server.port]);
+    let old = a.become_owner();
+    let follower = b.open();
     old.end_startup();
     append(&old, 0..3);
     assert!(commit(&follower.store, vec![log_entry(3)]).is_err(), "a follower accepts no write batch");
@@ -52,7 +56,8 @@ fn an_owner_that_was_replaced_writes_nothing_and_confirms_nothing() {
 fn snapshots_allow_pruning_and_bring_any_copy_up_to_date() {
     let server = Postgres::start(free_port());
     let a = Machine { snapshot_after: 1, ..Machine::first(&[server.port]) };
-    let (owner, late) = (a.become_owner(), Machine::new("b", &[server.port]));
+    let owner = a.become_owner();
+    let late = Machine::new("b", &[server.port]);
     append(&owner, 0..2);
     let behind = late.open();
     follower_state(&behind);
@@ -123,12 +128,15 @@ impl Journal for CapturingJournal {
 #[test]
 fn older_version_follows_a_migration_and_does_not_take_over() {
     let server = Postgres::start(free_port());
-    let (a, b) = (Machine::first(&[server.port]), Machine::new("b", &[server.port]));
-    let (owner, older) = (a.become_owner(), b.open());
+    let a = Machine::first(&[server.port]);
+    let b = Machine::new("b", &[server.port]);
+    let owner = a.become_owner();
+    let older = b.open();
     append(&owner, 0..2);
     follower_state(&older);
     drop(owner);
-    let (newer, (sender, entries)) = (a.open(), std::sync::mpsc::sync_channel(9));
+    let newer = a.open();
+    let (sender, entries) = std::sync::mpsc::sync_channel(9);
     let script = "ALTER TABLE log ADD COLUMN later INTEGER NOT NULL DEFAULT 7";
     newer.store.become_owner_as_later_version(Term([9; 16]), Box::new(CapturingJournal(sender)), script).unwrap();
     commit(&newer.store, vec![log_entry(2)]).unwrap();
@@ -143,7 +151,8 @@ fn older_version_follows_a_migration_and_does_not_take_over() {
 #[test]
 fn a_store_moves_out_and_in_again_and_never_runs_in_two_places() {
     let server = Postgres::start(free_port());
-    let (a, b) = (Machine::first(&[server.port]), Machine::new("b", &[server.port]));
+    let a = Machine::first(&[server.port]);
+    let b = Machine::new("b", &[server.port]);
     let size = |copy: &SqliteStore| Ok::<_, ReplicaError>(copy.log_size()?);
     let open_standalone = |machine: &Machine| SqliteStore::open(&machine.dir.path().join("tally.db"));
     append(&a.become_owner(), 0..4);

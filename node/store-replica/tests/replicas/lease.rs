@@ -8,7 +8,8 @@ fn only_the_owners_lease_counts_and_digests_do_not_renew_it() {
     let mut server = Postgres::start(free_port());
     let a = Machine::first(&[server.port]);
     let b = Machine { lease: Duration::from_secs(60), ..Machine::new("b", &[server.port]) };
-    let (owner, follower) = (a.become_owner(), b.open());
+    let owner = a.become_owner();
+    let follower = b.open();
     owner.end_startup();
     server.kill();
     server.run();
@@ -33,7 +34,8 @@ fn only_the_owners_lease_counts_and_digests_do_not_renew_it() {
 #[test]
 fn stopped_follower_is_reported_until_the_operator_lowers_the_number_of_replicas() {
     let server = Postgres::start(free_port());
-    let (a, b) = (Machine::first(&[server.port]), Machine::new("b", &[server.port]));
+    let a = Machine::first(&[server.port]);
+    let b = Machine::new("b", &[server.port]);
     let owner = a.become_owner();
     follower_state(&b.open());
     server.sql(DB, "UPDATE tally_replica SET seen = now() - interval '30 days' WHERE address = 'b'");

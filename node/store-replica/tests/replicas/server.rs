@@ -41,7 +41,8 @@ fn pooler_that_shares_sessions_is_rejected_before_anything_moves() {
     let server = Postgres::start(free_port());
     for mode in ["transaction", "statement", "transaction\nserver_round_robin = 1\nmin_pool_size = 2"] {
         let port = free_port();
-        let (_pooler, machine) = (server.pooler(port, &format!("pool_mode = {mode}")), Machine::new("a", &[port]));
+        let _pooler = server.pooler(port, &format!("pool_mode = {mode}"));
+        let machine = Machine::new("a", &[port]);
         let replica = machine.open();
         assert!(matches!(expect_error(replica.settings.database.check()), ReplicaError::Pooler), "{mode}");
         assert!(matches!(expect_error(replica.settings.sealed_key()), ReplicaError::Pooler), "{mode}");
@@ -50,7 +51,8 @@ fn pooler_that_shares_sessions_is_rejected_before_anything_moves() {
     }
     assert_eq!(server.sql(DB, "SELECT count(*) FROM pg_class WHERE relname LIKE 'tally%'"), "0");
     let port = free_port();
-    let (_pooler, machine) = (server.pooler(port, "pool_mode = session"), Machine::first(&[port]));
+    let _pooler = server.pooler(port, "pool_mode = session");
+    let machine = Machine::first(&[port]);
     append(&machine.become_owner(), 0..2);
 }
 
@@ -64,7 +66,8 @@ fn ordinary_role_without_wal_functions_works_and_notices_a_restart() {
     server.sql(DB, "CREATE ROLE node LOGIN; ALTER DATABASE postgres OWNER TO node");
     let a = Machine { url: url(&[server.port], DB).replace("tally@", "node@"), ..Machine::new("a", &[]) };
     move_in(&a.open(), |_| Ok::<_, ReplicaError>(())).unwrap();
-    let (owner, report) = (a.become_owner(), server.hold_snapshot(DB, "pg_class"));
+    let owner = a.become_owner();
+    let report = server.hold_snapshot(DB, "pg_class");
     append(&owner, 0..2);
     eventually("another role's snapshot is timed", || (owner.status().oldest_snapshot.as_secs() >= 1).then_some(()));
     drop((owner, report));
@@ -78,7 +81,8 @@ fn ordinary_role_without_wal_functions_works_and_notices_a_restart() {
 fn remote_server_requires_tls_with_the_configured_ca() {
     let mut server = Postgres::start(free_port());
     let certificate = || rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
-    let (own, other) = (certificate(), certificate());
+    let own = certificate();
+    let other = certificate();
     let connect = |password: &str, trusted: &rcgen::Certificate, port: u16| {
         let mut roots = rustls::RootCertStore::empty();
         roots.add(trusted.der().clone()).unwrap();
@@ -100,7 +104,8 @@ fn remote_server_requires_tls_with_the_configured_ca() {
     assert!(matches!(expect_error(connect("wrong", &own.cert, server.port)), ReplicaError::Refused { .. }));
 
     // A login by client certificate, which is read again for each connection.
-    let (key, mut params) = (rcgen::KeyPair::generate().unwrap(), rcgen::CertificateParams::default());
+    let key = rcgen::KeyPair::generate().unwrap();
+    let mut params = rcgen::CertificateParams::default();
     params.distinguished_name.push(rcgen::DnType::CommonName, "tally");
     let client = params.self_signed(&key).unwrap();
     server.kill();

@@ -28,14 +28,16 @@ fn old_snapshot_does_not_slow_appends_and_the_table_shrinks_afterwards() {
     server.kill();
     server.configure("autovacuum = off\nmax_prepared_transactions = 1");
     server.run();
-    let (a, b) = (Machine::first(&[server.port]), Machine::new("b", &[server.port]));
+    let a = Machine::first(&[server.port]);
+    let b = Machine::new("b", &[server.port]);
     // This keeps old row versions like a running `pg_dump`, but without a session.
     server.sql(DB, "BEGIN; SELECT txid_current() FROM tally_owner; PREPARE TRANSACTION 'old'");
     server.sql(DB, CHURN);
     assert_eq!(server.sql(DB, &format!("SELECT {PAGES} > 1000")), "t");
 
     let scans = || server.sql(DB, "SELECT seq_scan FROM pg_stat_user_tables WHERE relname = 'tally_owner'");
-    let (before, scans_before) = (page_accesses(&server), scans());
+    let before = page_accesses(&server);
+    let scans_before = scans();
     let owner = a.become_owner();
     append(&owner, 0..300);
     follower_state(&b.open());

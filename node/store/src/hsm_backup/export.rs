@@ -61,7 +61,9 @@ pub fn key(c: &Connection, name: &KeyName, domain: Option<i64>) -> Result<KeyIma
     let retired = crate::retirement::state(c, name)?.is_some();
     let sql = "SELECT record, reuse, state, made_at, id FROM token_domain WHERE id = ?1";
     let domain = first(c, sql, [domain], |row| token_domain(c, row))?;
-    let (record, intent, certificate) = (key_row.record, key_row.intent, key_row.certificate);
+    let record = key_row.record;
+    let intent = key_row.intent;
+    let certificate = key_row.certificate;
     let mut image = KeyImage { record, intent, certificate, copies: Vec::new(), versions, domain, pages, retired };
     for (key, _) in image.live_keys().ok_or_else(|| damaged(format!("the rows of the key `{name}`")))? {
         image.copies.extend(copy(c, &key.object())?.map(|(copy, _)| copy));

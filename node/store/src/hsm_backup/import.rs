@@ -52,7 +52,9 @@ pub fn key(c: &Connection, image: &KeyImage, transfers: &[(KekId, Vec<u8>)]) -> 
 }
 
 fn domain(c: &Connection, record: &HsmKeyRecord, image: &DomainImage) -> Result<(), StoreError> {
-    let (tenant, name, home) = (record.tenant.as_str(), record.name.as_str(), record.home.as_str());
+    let tenant = record.tenant.as_str();
+    let name = record.name.as_str();
+    let home = record.home.as_str();
     let sql = "INSERT INTO token_domain (tenant, name, record, home, reuse, state, made_at, updated_at)
                VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?7) ON CONFLICT DO UPDATE SET state = ?6";
     run(c, sql, params![tenant, name, image.record, home, image.reuse, image.state, image.created_at])?;
@@ -75,7 +77,8 @@ fn domain(c: &Connection, record: &HsmKeyRecord, image: &DomainImage) -> Result<
         // Each restored card adds its own encryption to `sealed`, by trigger.
         let sql = "INSERT INTO data_key (domain, number, state, kek, kek_version, wrapped, sealed, made_at, updated_at)
                    VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7 + iif(?3 = 2, ?8, 0), ?9, ?9)";
-        let (kek, uncounted_encryptions) = (key.kek_version.map(|_| name), RESTORE_SEAL_COUNT_MARGIN.cast_signed());
+        let kek = key.kek_version.map(|_| name);
+        let uncounted_encryptions = RESTORE_SEAL_COUNT_MARGIN.cast_signed();
         let row = params![
             id,
             key.number,

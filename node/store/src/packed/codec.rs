@@ -234,8 +234,10 @@ impl Places {
 
 /// Greedy matching, as in LZ77: takes the first match at each position, and extends it in both directions.
 fn find_copies(value: &[u8], sources: &[Loaded]) -> Packed {
-    let (mut places, mut packed) = (Places::from_sources(sources, value), Packed::default());
-    let (mut done, mut at) = (0, 0);
+    let mut places = Places::from_sources(sources, value);
+    let mut packed = Packed::default();
+    let mut done = 0;
+    let mut at = 0;
     while let Some((slot, tag)) = places.slot(value, at) {
         let place = *slot;
         if place.tag != tag {

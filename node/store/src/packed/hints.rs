@@ -105,7 +105,8 @@ fn field(message: &[u8], number: u32) -> Option<&[u8]> {
 fn fields(mut message: &[u8]) -> impl Iterator<Item = (u32, &[u8])> {
     std::iter::from_fn(move || {
         while !message.is_empty() {
-            let ((number, kind), value) = (decode_key(&mut message).ok()?, decode_varint(&mut message).ok()?);
+            let (number, kind) = decode_key(&mut message).ok()?;
+            let value = decode_varint(&mut message).ok()?;
             match kind {
                 WireType::Varint => {}
                 WireType::LengthDelimited => return Some((number, message.split_off(..usize::try_from(value).ok()?)?)),

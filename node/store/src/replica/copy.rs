@@ -96,13 +96,17 @@ pub struct HashedRows {
 /// different releases compare the result, so neither the encoding nor the counting of bytes may change.
 pub fn hash_rows(c: &Connection, table: &str, after: &[Value], bytes_max: u64) -> Result<HashedRows, StoreError> {
     let key = key_columns(c, table)?;
-    let (order, marks) = (key.join(", "), vec!["?"; after.len()].join(", "));
+    let order = key.join(", ");
+    let marks = vec!["?"; after.len()].join(", ");
     let filter = if after.is_empty() { String::new() } else { format!("WHERE ({order}) > ({marks})") };
     let sql = format!("SELECT {order}, * FROM \"{table}\" {filter} ORDER BY {order}");
     let mut statement = c.prepare(&sql).map_err(sqlite_error)?;
     let columns = statement.column_count();
     let mut found = statement.query(params_from_iter(after)).map_err(sqlite_error)?;
-    let (mut hash, mut rows, mut hashed_bytes, mut stopped_at) = (Sha256::new(), 0, 0, None);
+    let mut hash = Sha256::new();
+    let mut rows = 0;
+    let mut hashed_bytes = 0;
+    let mut stopped_at = None;
     while let Some(row) = found.next().map_err(sqlite_error)? {
         rows += 1;
         for column_index in key.len()..columns {

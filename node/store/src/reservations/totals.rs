@@ -34,7 +34,8 @@ pub fn reserved_by_others(
     at: UnixMillis,
     total: Units,
 ) -> Result<u128, StoreError> {
-    let (bucket, horizon) = (reservation.bucket(), horizon_ms(reservation.window_ms()));
+    let bucket = reservation.bucket();
+    let horizon = horizon_ms(reservation.window_ms());
     let sql = "SELECT once FROM claim WHERE line = ?1 AND last < ?2
                UNION SELECT once FROM claim WHERE line = ?1 AND last >= ?3 AND first >= ?3";
     let bounds = params![bucket.0.0, counts_from(at, horizon), at.plus(horizon).0.cast_signed()];

@@ -155,7 +155,8 @@ fn switch_index_key(c: &Connection, domain: i64, at: UnixMillis) -> Result<(), S
         return Err(VaultConflict::Key.into());
     };
     rules::check_rotation_finished(cursors::state(c, domain, RotationKind::IndexKey)?)?;
-    let (old, new) = (fingerprint_count(c, domain, current)?, fingerprint_count(c, domain, filling)?);
+    let old = fingerprint_count(c, domain, current)?;
+    let new = fingerprint_count(c, domain, filling)?;
     rules::check_no_dependents(old.saturating_sub(new))?;
     let sql = "UPDATE index_key SET state = ?3, updated_at = ?4 WHERE domain = ?1 AND number = ?2";
     for (number, state) in [(current, 3), (filling, 2)] {

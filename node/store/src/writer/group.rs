@@ -102,7 +102,8 @@ fn apply_batches<Notes: Default>(
     batches: &[Work],
     apply: impl Fn(&mut Notes, &Connection, &Work) -> Result<Committed, StoreError>,
 ) -> Result<(Outcomes, Notes), StoreError> {
-    let (mut recorder, mut outcomes) = (Notes::default(), Vec::with_capacity(batches.len()));
+    let mut recorder = Notes::default();
+    let mut outcomes = Vec::with_capacity(batches.len());
     let refused = match batches
         .iter()
         .try_for_each(|batch| apply(&mut recorder, tx, batch).map(|value| outcomes.push(Ok(value))))
@@ -112,7 +113,8 @@ fn apply_batches<Notes: Default>(
         Err(refused) => refused,
     };
     tx.restart()?;
-    let (mut recorder, refused_index) = (Notes::default(), outcomes.len());
+    let mut recorder = Notes::default();
+    let refused_index = outcomes.len();
     let retry = |(index, batch)| match index == refused_index {
         true => Ok(Err(refused.clone())),
         false => apply_in_savepoint(tx, |c| apply(&mut recorder, c, batch)),

@@ -93,7 +93,8 @@ impl<Job: Send + 'static> Queue<Job> {
             return Err("too many write batches are waiting for the disk; retry later");
         }
         state.jobs.push_back(job);
-        let (queued, may_defer) = (state.jobs.len(), state.deferrals_left > 0);
+        let queued = state.jobs.len();
+        let may_defer = state.deferrals_left > 0;
         drop(state);
         match self.scheduler.get().filter(|_| may_defer && queued < GROUP_MAX) {
             Some(scheduler) if queued == 1 => {

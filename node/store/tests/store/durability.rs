@@ -66,7 +66,8 @@ fn one_conflicting_batch_commits_and_the_others_roll_back() {
     let wins = AtomicU64::new(0);
     std::thread::scope(|scope| {
         for thread in 0..32_u8 {
-            let (s, wins) = (&s, &wins);
+            let s = &s;
+            let wins = &wins;
             scope.spawn(move || {
                 let clashing = WriteBatch { writes: vec![vote(1, &[thread])], log_entries: vec![vec![thread]] };
                 match wait(s.commit(clashing)) {

@@ -33,7 +33,8 @@ impl Scheduler for BlockedRuntime {
 }
 
 fn store_with_runtime() -> (replay::ReplayedDir, SqliteStore, BlockedRuntime) {
-    let ((dir, s), runtime) = (replay::store(), BlockedRuntime::default());
+    let (dir, s) = replay::store();
+    let runtime = BlockedRuntime::default();
     s.set_scheduler(Box::new(runtime.clone()));
     (dir, s, runtime)
 }

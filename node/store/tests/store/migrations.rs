@@ -106,7 +106,8 @@ fn votes_and_signed_messages_survive_migration() {
     };
     let released = AttemptState::Released { partial: vec![6], certificate: vec![7] };
     assert_eq!(attempts(1), [(1, Some(vec![2]), AttemptState::Abandoned(vec![3])), (2, Some(vec![5]), released)]);
-    let (voted, abandoned) = (AttemptState::Voted(vec![8]), AttemptState::Abandoned(vec![10]));
+    let voted = AttemptState::Voted(vec![8]);
+    let abandoned = AttemptState::Abandoned(vec![10]);
     assert_eq!(attempts(2), [(1, Some(vec![9]), voted), (2, None, abandoned)]);
     let verdicts = s.approvals(&tenant(), &request(1)).unwrap();
     let verdicts: Vec<_> =

@@ -43,7 +43,8 @@ impl Signature {
             let signed = [field(1, &body), field(3, &noise(&format!("{node} {n}"), 2))].concat();
             [field(1, &signed), field(2, &boot)].concat()
         };
-        let (vote, signature) = (vote_of("node-1"), noise(&format!("signature {n}"), 2));
+        let vote = vote_of("node-1");
+        let signature = noise(&format!("signature {n}"), 2);
         let certificate = [field(1, &vote), field(1, &vote_of("node-2"))].concat();
         Self {
             n,
@@ -92,7 +93,8 @@ fn number(dir: &ReplayedDir, sql: &str) -> i64 {
 #[test]
 fn rows_refer_to_the_log_and_outlive_its_entries() {
     let (dir, s) = replay::store();
-    let (signed, in_doubt) = (Signature::new(1), Signature::new(2));
+    let signed = Signature::new(1);
+    let in_doubt = Signature::new(2);
     signed.release(&s);
     let entry = signed.complete(&s);
     in_doubt.release(&s);
@@ -127,7 +129,8 @@ fn a_source_cannot_be_removed_and_a_changed_one_is_reported_as_damage() {
         ("boot_certificate_is_never_changed", "UPDATE boot_certificate SET envelope = zeroblob(400) WHERE id = 2"),
     ] {
         let dir = tempfile::tempdir().unwrap();
-        let (s, signature) = (SqliteStore::open(&dir.path().join("node.db")).unwrap(), Signature::new(1));
+        let s = SqliteStore::open(&dir.path().join("node.db")).unwrap();
+        let signature = Signature::new(1);
         signature.release(&s);
         signature.complete(&s);
         s.with_writer(|c| {
@@ -159,7 +162,8 @@ fn a_thousand_signatures_in_another_layout_are_stored_once() {
     let layout = |order: [usize; 3], number| -> Vec<u8> {
         (0..1_000).map(parts).flat_map(|parts| order.map(|part| field(number, &parts[part])).concat()).collect()
     };
-    let (entry, result) = (layout([2, 1, 0], 1), layout([0, 1, 2], 2));
+    let entry = layout([2, 1, 0], 1);
+    let result = layout([0, 1, 2], 2);
     let cell = pack(&result, &entry);
     assert!(cell.len() < result.len() / 4, "{}", cell.len());
     assert_eq!(unpack(&cell, &entry).unwrap(), result);

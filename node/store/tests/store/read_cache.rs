@@ -10,7 +10,8 @@ use tally_store::SqliteStore;
 
 /// Whether request `n` has a row, an attempt, a tombstone and an inherited row. The first lookup fills the cache.
 fn rows(s: &SqliteStore, n: u64) -> [bool; 4] {
-    let (tenant, id) = (tenant(), request(n));
+    let tenant = tenant();
+    let id = request(n);
     [
         s.request(&tenant, &id).unwrap().is_some(),
         !s.attempts(&tenant, &id).unwrap().is_empty(),

@@ -71,7 +71,8 @@ fn assert_reads_as(s: &SqliteStore, original: &Connection) {
         assert_eq!(position.cast_signed(), row.get_unwrap::<_, i64>("seq"));
     });
     rows(original, "SELECT * FROM attempt", |row| {
-        let ((tenant, request), number) = (id(row), row.get_unwrap::<_, u32>("attempt"));
+        let (tenant, request) = id(row);
+        let number = row.get_unwrap::<_, u32>("attempt");
         let read = s.attempts(&tenant, &request).unwrap().into_iter().find(|a| a.attempt.0 == number).unwrap();
         let state = match (cell(row, "abandoned"), cell(row, "partial").zip(cell(row, "certificate"))) {
             (Some(message), _) => AttemptState::Abandoned(message),
@@ -81,7 +82,8 @@ fn assert_reads_as(s: &SqliteStore, original: &Connection) {
         assert_eq!((read.vote_body, read.state), (cell(row, "body"), state));
     });
     rows(original, "SELECT * FROM approval", |row| {
-        let ((tenant, request), envelope) = (id(row), cell(row, "envelope").unwrap());
+        let (tenant, request) = id(row);
+        let envelope = cell(row, "envelope").unwrap();
         assert!(s.approvals(&tenant, &request).unwrap().iter().any(|read| read.envelope == envelope));
     });
     let entries = rows(original, "SELECT leaf FROM log ORDER BY idx", |row| cell(row, "leaf").unwrap());
@@ -122,14 +124,16 @@ fn released_stores_read_back_byte_for_byte_after_each_conversion() {
     for version in UNPACKED_RELEASES {
         let recorded = Recorded::unpack(version);
         for node in 1..=3 {
-            let (original, path) = (recorded.original(node), recorded.copy(node, "migrated"));
+            let original = recorded.original(node);
+            let path = recorded.copy(node, "migrated");
             open_replica(&path).make_standalone().unwrap();
             let s = SqliteStore::open(&path).unwrap();
             assert_reads_as(&s, &original);
             compact(&s);
             assert_reads_as(&s, &original);
             assert_signatures_know_their_entries(&s);
-            let (before, after) = (record_bytes(&original), s.with_writer(|c| record_bytes(c)));
+            let before = record_bytes(&original);
+            let after = s.with_writer(|c| record_bytes(c));
             assert!(after <= before / 2.0, "node {node} of {version}: {before} bytes have become {after}");
             s.downgrade().unwrap();
             assert_reads_as(&SqliteStore::open(&path).unwrap(), &original);
@@ -179,7 +183,8 @@ fn a_downgrade_restores_the_released_schema() {
 #[test]
 fn an_interrupted_conversion_loses_nothing_and_can_be_repeated() {
     let recorded = Recorded::unpack("0.2.0");
-    let (original, path) = (recorded.original(3), recorded.copy(3, "interrupted"));
+    let original = recorded.original(3);
+    let path = recorded.copy(3, "interrupted");
     let execute = |sql: &str| Connection::open(&path).unwrap().execute_batch(sql).unwrap();
     let interrupt = "CREATE TRIGGER interrupt BEFORE UPDATE ON attempt BEGIN SELECT RAISE(ABORT, 'stop'); END";
 
@@ -216,7 +221,8 @@ impl Journal for Entries {
 
 #[test]
 fn a_follower_gets_the_migration_and_the_compaction_through_the_journal() {
-    let (recorded, journal) = (Recorded::unpack("0.2.0"), Entries::default());
+    let recorded = Recorded::unpack("0.2.0");
+    let journal = Entries::default();
     let [owner, follower, orphan] = ["owner", "follower", "orphan"].map(|name| open_replica(&recorded.copy(1, name)));
     assert_eq!(follower.schema(), Ok(25));
     owner.become_owner(Term([1; 16]), Box::new(journal.clone())).unwrap();

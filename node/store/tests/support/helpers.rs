@@ -107,7 +107,8 @@ pub fn abandon(n: u64, statement: &[u8]) -> Write {
 }
 
 pub fn inherit_tombstone(n: u64) -> Write {
-    let (reserved_id, outcome) = (id_reservation(n, b"intent"), TombstoneOutcome::Completed);
+    let reserved_id = id_reservation(n, b"intent");
+    let outcome = TombstoneOutcome::Completed;
     let tombstone = Tombstone { reserved_id, outcome, inherited: true, first_entry: None, result_entry: None };
     Write::Archive(ArchiveWrite::Inherit(Box::new(tombstone)))
 }

@@ -31,7 +31,8 @@ pub(super) fn count_payees(text: &str) -> usize {
     let non_iban_count =
         text.split_whitespace().filter(|word| word.starts_with("other:") && word.contains('/')).count();
     let words: Vec<&str> = text.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty()).collect();
-    let (mut found, mut rest) = (non_iban_count, words.as_slice());
+    let mut found = non_iban_count;
+    let mut rest = words.as_slice();
     while let Some((word, after)) = rest.split_first() {
         let groups = iban_groups(word, after);
         found += usize::from(groups.is_some() || is_address(word));
@@ -73,7 +74,8 @@ fn has_iban_prefix(word: &str) -> bool {
 /// If an IBAN starts with the word `first`, returns the number of following words that belong to it.
 fn iban_groups(first: &str, after: &[&str]) -> Option<usize> {
     let first = first.strip_prefix("IBAN").unwrap_or(first);
-    let (mut joined, mut groups) = (first.to_owned(), 0);
+    let mut joined = first.to_owned();
+    let mut groups = 0;
     for word in after {
         let is_group = word.len() <= GROUP_CHARS || word.bytes().all(|b| b.is_ascii_digit());
         let is_next = joined.len() >= IBAN_MIN_CHARS && has_iban_prefix(word);

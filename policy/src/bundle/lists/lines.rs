@@ -32,13 +32,16 @@ pub(super) fn single_field(line: &str) -> Vec<Field<'_>> {
 /// # Errors
 /// The byte offset of an ambiguous `#`, which could either begin a comment or belong to a name.
 pub(super) fn fields<'a>(line: &'a str, is_entry: &dyn Fn(&str) -> bool) -> Result<Vec<Field<'a>>, usize> {
-    let (mut separators, mut start, mut quoted, mut end) = (Vec::new(), 0, false, line.len());
+    let mut separators = Vec::new();
+    let mut start = 0;
+    let mut quoted = false;
+    let mut end = line.len();
     for (offset, c) in line.char_indices() {
         match c {
             '"' => quoted = !quoted,
             '#' if !quoted => {
-                let (before, after) =
-                    (line.get(start..offset).unwrap_or_default(), line.get(offset + 1..).unwrap_or_default());
+                let before = line.get(start..offset).unwrap_or_default();
+                let after = line.get(offset + 1..).unwrap_or_default();
                 let is_spaced = before.ends_with(char::is_whitespace) && !after.starts_with(char::is_alphanumeric);
                 let follows_entry = is_entry(before.trim()) || detect::count_payees(before) > 0;
                 let in_table = !separators.is_empty() || after.contains(SEPARATORS);
@@ -65,7 +68,9 @@ pub(super) fn fields<'a>(line: &'a str, is_entry: &dyn Fn(&str) -> bool) -> Resu
 }
 
 fn split_fields(line: &str, separator: char) -> Vec<Field<'_>> {
-    let (mut found, mut start, mut quoted) = (Vec::new(), 0, false);
+    let mut found = Vec::new();
+    let mut start = 0;
+    let mut quoted = false;
     for (offset, c) in line.char_indices() {
         match c {
             '"' => quoted = !quoted,
@@ -92,7 +97,8 @@ fn field(line: &str, start: usize, end: usize) -> Option<Field<'_>> {
 /// Where the entries of a table begin: after its headings, and the lines that a spreadsheet has above them. No line is
 /// skipped that may be an entry.
 pub(super) fn after_headings(text: &str) -> usize {
-    let (mut offset, mut data_start) = (0, 0);
+    let mut offset = 0;
+    let mut data_start = 0;
     for line in text.split_inclusive('\n').take(TOP_LINES) {
         offset += line.len();
         let bare = line.trim().trim_matches('"');

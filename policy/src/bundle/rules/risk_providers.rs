@@ -84,12 +84,14 @@ fn unknown_literals(operator: &str, operands: &Value, providers: &RiskProviders)
 /// Reports a comparison that has the same result for all of a provider's scores, such as `> 700` when the maximum is
 /// 100.
 fn out_of_range(operator: &str, operands: &Value, providers: &RiskProviders) -> Option<Finding> {
-    let (left, right) = (operands.get("left")?, operands.get("right")?);
+    let left = operands.get("left")?;
+    let right = operands.get("right")?;
     let max = |side| field(side, providers).filter(|(_, field)| *field == "score")?.0.max_score.map(i64::from);
     let number = |side: &Value| side.get("Value")?.as_i64();
     let (max, given) = max(left).zip(number(right)).or_else(|| max(right).zip(number(left)))?;
     let holds = |score: i64| {
-        let (left, right) = (number(left).unwrap_or(score), number(right).unwrap_or(score));
+        let left = number(left).unwrap_or(score);
+        let right = number(right).unwrap_or(score);
         match operator {
             "<" | ">=" => Some(left < right),
             ">" | "<=" => Some(left > right),

@@ -139,7 +139,8 @@ impl MatchResult {
         let response = Authorizer::new().is_authorized(request, policies, entities);
         self.failed.extend(response.diagnostics().errors().map(|error| {
             let AuthorizationError::PolicyEvaluationError(failed) = error;
-            let (rule, missing_attribute) = (failed.policy_id().to_string(), absent_attribute(failed.inner()));
+            let rule = failed.policy_id().to_string();
+            let missing_attribute = absent_attribute(failed.inner());
             RuleFailure { rule, message: error.to_string(), missing_attribute }
         }));
         response.diagnostics().reason().cloned().collect()

@@ -93,7 +93,8 @@ pub(super) fn depth(rule: &[Token<'_>]) -> usize {
     }
     let mut outer: Vec<Level> = Vec::new();
     let mut level = Level::default();
-    let (mut enclosing, mut deepest) = (0, 0);
+    let mut enclosing = 0;
+    let mut deepest = 0;
     for token in rule {
         match (token.kind, token.text) {
             (TokenKind::Punctuation, "." | "[") => level.links += 1,

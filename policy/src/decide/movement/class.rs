@@ -47,7 +47,8 @@ impl<'a> Evaluator<'a> {
     pub(super) fn class(&self, chain: &str, one: &Transfer<'a>) -> Option<EquivalenceClass<'a>> {
         // On a chain that is not listed, the movement is opaque, and the fields of `context.tx` do not describe it.
         self.native_asset(chain)?;
-        let (bundle, rules) = (self.bundle, &self.bundle.rules);
+        let bundle = self.bundle;
+        let rules = &self.bundle.rules;
         let observer = Observer { bundle, literals: &rules.literals, uses: &rules.field_uses };
         let resolved = bundle.assets.resolve(chain, one.asset, one.amount);
         let amount = resolved.as_ref().and_then(|r| ten_thousandths(&r.amount, r.asset.decimals));

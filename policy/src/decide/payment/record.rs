@@ -77,7 +77,8 @@ impl<'a> TransferRecord<'a> {
     /// The record for Cedar, or why it cannot be expressed. `count` is the number of transfers in the file.
     pub(super) fn fields(&self, bundle: &Bundle, payment: &PaymentFacts, count: usize) -> Result<Fields, String> {
         let Terms { debtor, debtor_currency, service, instrument, charges, urgent } = self.terms;
-        let (code, decimals) = (payment.currency.code(), payment.currency.decimals());
+        let code = payment.currency.code();
+        let decimals = payment.currency.decimals();
         let account = |a: &Account| RestrictedExpression::new_entity_uid(bundle.vocabulary.account(a.as_str()));
         let banks = bundle.accounts.banks(bundle.edition(), self.creditor_in_file, self.bank);
         Ok(vec![

@@ -74,7 +74,8 @@ fn longer_approval_window_is_permissive_and_a_shorter_one_restrictive() {
     let directions = |old: &Files, new: &Files| {
         changes(&bundle(old), &bundle(new)).iter().map(|change| change.direction).collect::<Vec<_>>()
     };
-    let (default, week) = (of_edition(3, 1), with_window(3, "7d"));
+    let default = of_edition(3, 1);
+    let week = with_window(3, "7d");
     assert_eq!(directions(&default, &week), [Direction::Permissive]);
     assert_eq!(directions(&week, &with_window(3, "3d")), [Direction::Restrictive]);
     assert!(directions(&default, &with_window(3, "24h")).is_empty());

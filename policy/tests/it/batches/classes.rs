@@ -56,7 +56,9 @@ fn any_policy(rng: &mut SplitMix) -> String {
     let kinds = ["permit", "permit", "permit", "@approvals(\"1 of risk\") permit", "forbid"];
     let actions = "action in [Action::\"sign\", Action::\"fund_deposit\"]";
     let mut rule = |number| {
-        let (kind, first, second) = (rng.pick(&kinds), rng.pick(&CONDITIONS), rng.pick(&CONDITIONS));
+        let kind = rng.pick(&kinds);
+        let first = rng.pick(&CONDITIONS);
+        let second = rng.pick(&CONDITIONS);
         let joined = if kind == "forbid" { "&&" } else { rng.pick(&["&&", "&& !", "||"]) };
         format!(
             "@id(\"r{number}\") {kind} (principal, {actions}, resource) when {{ ({first}) {joined} ({second}) }};\n"
@@ -72,7 +74,8 @@ fn any_pair(rng: &mut SplitMix) -> Vec<Movement> {
         paths: paths(rng.pick(&["m/0/1", "m/0/2", "m/5"]), rng.pick(&TO_PATHS)),
         ..usdc(rng.pick(&UNITS), rng.pick(&ADDRESSES))
     };
-    let (first, other) = (any(), any());
+    let first = any();
+    let other = any();
     let mut second = first.clone();
     match rng.below(6) {
         0 => second.to = other.to,
@@ -91,7 +94,8 @@ fn classes_decide_as_if_every_movement_were_evaluated() {
         let mut rng = SplitMix::new(seed);
         let policy = any_policy(&mut rng);
         let load = |policy: &str| bundle(&exchange_with(&[("policy.cedar", policy), ("limits.toml", "")]));
-        let (grouping, exact) = (load(&policy), load(&[&policy, READS_EVERYTHING].concat()));
+        let grouping = load(&policy);
+        let exact = load(&[&policy, READS_EVERYTHING].concat());
         for _ in 0..30 {
             let facts = disperse(any_pair(&mut rng));
             let expected = decision(&exact, "hot", &facts);

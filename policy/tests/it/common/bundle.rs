@@ -66,7 +66,8 @@ pub fn usdc(units: u128, to: &str) -> Movement {
 }
 
 pub fn transfer(movements: Vec<Movement>) -> TransactionFacts {
-    let (chain, method) = ("eip155:1".into(), "transfer".into());
+    let chain = "eip155:1".into();
+    let method = "transfer".into();
     TransactionFacts {
         chain,
         method,
@@ -92,7 +93,8 @@ pub fn sign_as(bundle: &Bundle, client: &str, key: &str, facts: &Facts, now: Uni
 }
 
 pub fn decide_action(bundle: &Bundle, client: &str, key: &str, action: PolicyAction<'_>, now: UnixMillis) -> Decision {
-    let (client, key) = (ClientId::parse(client).unwrap(), KeyName::parse(key).unwrap());
+    let client = ClientId::parse(client).unwrap();
+    let key = KeyName::parse(key).unwrap();
     decide(
         bundle,
         &DecisionRequest { client: &client, key: &key, action, attestations: tally_policy::Attestations::None },

@@ -100,7 +100,8 @@ pub fn disperse(movements: Vec<Movement>) -> Facts {
 }
 
 pub fn with_request<T>(key: &str, facts: &Facts, run: impl FnOnce(&DecisionRequest<'_>) -> T) -> T {
-    let (client, key) = (ClientId::parse("payout-service").unwrap(), KeyName::parse(key).unwrap());
+    let client = ClientId::parse("payout-service").unwrap();
+    let key = KeyName::parse(key).unwrap();
     let action = PolicyAction::Sign(facts);
     run(&DecisionRequest { client: &client, key: &key, action, attestations: Attestations::None })
 }

@@ -99,8 +99,9 @@ fn payee_has_one_name_and_renaming_is_a_permissive_change() {
         e.starts_with("lists/vendors.txt:2:46: ") && e.contains("is called `Ink & Co` here and `Acme` elsewhere"),
         "{e}"
     );
-    let (plain, named, other) =
-        (vendors(VENDOR), vendors(&format!("{VENDOR} = Acme")), vendors(&format!("{VENDOR} = Ink")));
+    let plain = vendors(VENDOR);
+    let named = vendors(&format!("{VENDOR} = Acme"));
+    let other = vendors(&format!("{VENDOR} = Ink"));
     for (old, new) in [(&plain, &named), (&named, &other), (&named, &plain)] {
         let all = changes(old, new);
         assert_eq!(all.iter().map(|change| change.direction).collect::<Vec<_>>(), [Direction::Permissive]);
@@ -140,7 +141,8 @@ fn spreadsheet_exports_are_parsed_correctly() {
 /// If a second account were read as the first one's name, it would be missing from a block list.
 #[test]
 fn second_account_is_never_parsed_as_a_name() {
-    let (other, address) = ("NL91ABNA0417164300", "0x3C44CdDdB6a900fa2b585dd299e03d12FA4293BC");
+    let other = "NL91ABNA0417164300";
+    let address = "0x3C44CdDdB6a900fa2b585dd299e03d12FA4293BC";
     let wrong = other.replace("4300", "4301");
     let grouped = "NL91 ABNA 0417 1643 00";
     for separator in [", ", ";", "\t", " = ", "=", " "] {

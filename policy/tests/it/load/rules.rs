@@ -74,9 +74,10 @@ fn a_mistyped_address_is_found_by_its_checksum() {
 
 #[test]
 fn numbers_outside_of_a_fields_range_are_refused() {
-    let (hour, weekday) =
-        ("`context.now.hour` is 0 to 23, in UTC", "`context.now.weekday` is 1 for Monday to 7 for Sunday");
-    let (count, amount) = ("`context.payment.count` is 1 or more", "`context.payment.amount` is 0 or more");
+    let hour = "`context.now.hour` is 0 to 23, in UTC";
+    let weekday = "`context.now.weekday` is 1 for Monday to 7 for Sunday";
+    let count = "`context.payment.count` is 1 or more";
+    let amount = "`context.payment.amount` is 0 or more";
     for (condition, at, expected) in [
         ("context.now.weekday == 0", "0", format!("`context.now.weekday == 0` never holds: {weekday}")),
         ("[0, 6].contains(context.now.weekday)", "0", format!("`context.now.weekday == 0` never holds: {weekday}")),

@@ -15,7 +15,8 @@ fn rule(action: &str, condition: &str) -> String {
 
 #[test]
 fn the_examples_cases_pass() {
-    let (files, bundle) = (exchange(), bundle(&exchange()));
+    let files = exchange();
+    let bundle = bundle(&exchange());
     let cases = Case::load_all(&bundle, &files).unwrap();
     assert_eq!((cases.len(), source_warnings(&files)), (21, vec![]));
     for report in cases.iter().map(|case| case.run(&bundle)) {

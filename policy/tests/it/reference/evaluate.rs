@@ -129,7 +129,8 @@ fn decide(world: &World, item: &Item<'_>) -> Verdict {
         };
         outcomes.iter().filter(wanted).map(|(rule, _)| *rule).collect::<Vec<_>>()
     };
-    let (permits, forbids) = (matching(true), matching(false));
+    let permits = matching(true);
+    let forbids = matching(false);
     if !forbids.is_empty() {
         let by = forbids.into_iter().map(|rule| rule.id.clone()).collect();
         return Verdict::Forbidden { by, near: near(world, item) };

@@ -199,7 +199,8 @@ impl Model {
             alike.iter().zip(machines).for_each(|(m, machine)| state.machines[*m] = machine);
             state
         };
-        let (mut seen, mut open) = (HashSet::new(), VecDeque::from([(self.start(), None)]));
+        let mut seen = HashSet::new();
+        let mut open = VecDeque::from([(self.start(), None)]);
         // How each state was reached, and from which.
         let mut trace: Vec<((usize, Move), Option<usize>)> = Vec::new();
         while let Some((state, trace_index)) = open.pop_front() {

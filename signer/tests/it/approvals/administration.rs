@@ -31,8 +31,10 @@ fn decide(w: &World, valid_ms: u64, approvers: &[&str], after_ms: u64) -> Result
     let unapproved = verified(w, &intent, &[]);
     let summary_digest = ApprovalQuery::for_operation(&unapproved, &spec).summary(&w.bundle).digest;
     let approve = |name: &&str| {
-        let (intent_digest, expires_at) = (unapproved.digest(), intent.expires_at);
-        let (request_id, payment) = (intent.request_id, approval_of(w, &large(w), name));
+        let intent_digest = unapproved.digest();
+        let expires_at = intent.expires_at;
+        let request_id = intent.request_id;
+        let payment = approval_of(w, &large(w), name);
         Approval { request_id, intent_digest, summary_digest, expires_at, ..payment }.sign(&approver_key(name))
     };
     let approved = verified(w, &intent, &approvers.iter().map(approve).collect::<Vec<_>>());
@@ -43,7 +45,8 @@ fn decide(w: &World, valid_ms: u64, approvers: &[&str], after_ms: u64) -> Result
 #[test]
 fn administrative_request_waits_for_at_most_a_day_and_only_if_it_needs_approval() {
     let w = World::of_edition_three(r#"@approvals("2 of treasury")"#, RULES);
-    let (day, both) = (APPROVED_INTENT_VALIDITY_MAX_MS, ["alice", "bob"]);
+    let day = APPROVED_INTENT_VALIDITY_MAX_MS;
+    let both = ["alice", "bob"];
     assert_eq!(decide(&w, day, &["alice"], 0), Err(Reason::ApprovalsRequired));
     assert_eq!(decide(&w, day, &both, day - MINUTE), Ok(2));
     assert_eq!(decide(&w, day, &both, day + CLOCK_TOLERANCE_MS), Err(Reason::Expired));

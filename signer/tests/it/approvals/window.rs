@@ -30,7 +30,8 @@ fn intent_must_fit_the_window_of_the_rule_whose_approvals_it_gets() {
     assert_eq!(refusal(&Intent { expires_at: NOW.plus(2 * DAY), ..w.payout() }, &[]).reason, Reason::ValidityTooLong);
 
     // Dora's rule allows only a day. She cannot approve a longer request, but she can reject it.
-    let (day, days) = (lasting(&w, DAY), lasting(&w, 3 * DAY));
+    let day = lasting(&w, DAY);
+    let days = lasting(&w, 3 * DAY);
     assert!(admit(&w, &day, &[until(&w, &day, "dora", HOUR)], NOW).is_ok());
     assert_eq!(refusal(&days, &[until(&w, &days, "dora", HOUR)]).reason, Reason::ApprovalsRequired);
     let no = Approval { verdict: Verdict::Reject, ..approval_of(&w, &days, "dora") }.sign(&approver_key("dora"));
@@ -81,7 +82,8 @@ fn after_simultaneous_approvals_one_approver_is_asked_for_a_final_one() {
     let w = World::of_edition_three(WEEK_RULE, "");
     let intent = lasting(&w, 7 * DAY);
     let [alice, bob] = ["alice", "bob"].map(|approver| signed_approval(&w, &intent, approver));
-    let (both, name) = (rows(&w, &[&alice, &bob]), ApproverName::parse("bob").unwrap());
+    let both = rows(&w, &[&alice, &bob]);
+    let name = ApproverName::parse("bob").unwrap();
     with_query(&w, &intent, |q| {
         assert_eq!(q.final_expiry(&w.bundle, &name, &[], NOW), None);
         assert_eq!(q.valid_approvals(&w.bundle, &both, NOW), std::slice::from_ref(&alice));

@@ -18,15 +18,17 @@ pub unsafe extern "C" fn encrypt_init(
     mechanism: *mut CK_MECHANISM,
     key: CK_OBJECT_HANDLE,
 ) -> CK_RV {
-    let (key, mut appended) = (to_real_handle(session, key), Vec::new());
+    let key = to_real_handle(session, key);
+    let mut appended = Vec::new();
     // SAFETY: the host's arguments; the parameter of AES-GCM is a `CK_GCM_PARAMS`, and its copy outlives the call.
     unsafe {
         if (*mechanism).mechanism == CKM_AES_GCM {
             let mut params = *(*mechanism).pParameter.cast::<CK_GCM_PARAMS>();
             if Device::LunaFips.is_emulated() && params.ulIvLen == 0 {
                 appended = vec![0; LUNA_IV_BYTES as usize];
-                (params.pIv, params.ulIvLen, params.ulIvBits) =
-                    (appended.as_mut_ptr(), LUNA_IV_BYTES, LUNA_IV_BYTES * 8);
+                params.pIv = appended.as_mut_ptr();
+                params.ulIvLen = LUNA_IV_BYTES;
+                params.ulIvBits = LUNA_IV_BYTES * 8;
             } else if Device::LunaFips.is_emulated()
                 || *slice_from_raw(params.pIv, params.ulIvLen) != [0; CLOUDHSM_IV_BYTES]
             {

@@ -71,7 +71,8 @@ pub unsafe extern "C" fn get_attribute_value(
     unsafe {
         let mut outcome = real!(C_GetAttributeValue(session, to_real_handle(session, object), template, count));
         for unknown in slice_from_raw(template, count).iter_mut().filter(|attribute| is_unknown(attribute)) {
-            (unknown.ulValueLen, outcome) = (CK_UNAVAILABLE_INFORMATION, CKR_ATTRIBUTE_TYPE_INVALID);
+            unknown.ulValueLen = CK_UNAVAILABLE_INFORMATION;
+            outcome = CKR_ATTRIBUTE_TYPE_INVALID;
         }
         outcome
     }

@@ -44,7 +44,9 @@ pub(super) fn scan_file(mut file: &File, log: Frontier, size: u64) -> io::Result
     let file_bytes = file.metadata()?.len();
     file.rewind()?;
     let mut reader = BufReader::with_capacity(BUFFER_BYTES, file);
-    let (mut position, mut prefix, mut entry) = (Position { bytes: 0, log }, [0; 4], Vec::new());
+    let mut position = Position { bytes: 0, log };
+    let mut prefix = [0; 4];
+    let mut entry = Vec::new();
     while position.log.size() < size && position.bytes + 4 <= file_bytes {
         reader.read_exact(&mut prefix)?;
         let length = u32::from_be_bytes(prefix);

@@ -26,7 +26,8 @@ impl OfflineArchive {
         mut progress: impl FnMut(u64),
     ) -> Result<Extraction, ExportError> {
         let checkpoint = |link: &Link| self.archive.seal(&link.name).map(|stored| stored.seal.checkpoint);
-        let (mut last, mut problem) = (history.chain.last(), None);
+        let mut last = history.chain.last();
+        let mut problem = None;
         if let Some(head) = last.take_if(|head| head.entries.end < export.committed()) {
             export.check_contains(&checkpoint(head)?)?;
         } else if let Some(head) = last.filter(|head| head.entries.end > export.committed()) {

@@ -66,7 +66,9 @@ impl OfflineArchive {
     /// # Errors
     /// When a directory cannot be listed.
     pub fn catalog(&self) -> Result<Catalog, ArchiveError> {
-        let (mut catalog, mut links, mut indexed) = (Catalog::default(), Vec::new(), 0);
+        let mut catalog = Catalog::default();
+        let mut links = Vec::new();
+        let mut indexed = 0;
         for group in list(&self.dir.join("log"))? {
             let mut seen = BTreeSet::new();
             for file in list(&self.dir.join("log").join(&group))? {

@@ -108,7 +108,9 @@ impl Walk<'_> {
     /// A signer casts only one vote per attempt. Voters outside the signer set are exempt, because they guard only
     /// limits.
     pub(super) fn add_vote(&mut self, voter: MachineId, name: &NodeName, ballot: &Ballot) {
-        let (request, attempt, position) = (&ballot.request, ballot.body.attempt, self.next_position());
+        let request = &ballot.request;
+        let attempt = ballot.body.attempt;
+        let position = self.next_position();
         reservations::add(&self.cx, Some(voter), ballot, position);
         if voter == self.id {
             omissions::record(&self.cx, request, attempt, voter, Participation::Vote);
@@ -124,15 +126,18 @@ impl Walk<'_> {
         let content = certified_content(Some(body.digest), body.intent_digest);
         CERTIFIED.set(&self.cx.db, request, &content, &());
         self.claim(Subject::Digest { request: request.clone() }, content);
-        let (position, nonce) = (self.next_position(), body.nonce_binding);
+        let position = self.next_position();
+        let nonce = body.nonce_binding;
         claims::add(&self.cx, Subject::Nonce { nonce }, Blob(digest.0.into()), position, Some(request.1));
         reservations::add(&self.cx, None, ballot, position);
     }
 
     /// A nonce yields only one partial signature (S-3.3), and an abandoned attempt none.
     pub(super) fn add_release(&mut self, ballot: &Ballot, signers: Vec<MachineId>, partial: Digest) {
-        let (request, attempt, signer, position) =
-            (&ballot.request, ballot.body.attempt, self.id, self.next_position());
+        let request = &ballot.request;
+        let attempt = ballot.body.attempt;
+        let signer = self.id;
+        let position = self.next_position();
         let subject = Subject::Partial { nonce: ballot.body.nonce_binding, signer };
         claims::add(&self.cx, subject, Blob(partial.0.into()), position, Some(request.1));
         let subject = Subject::IsReleased { request: request.clone(), attempt, signer };
@@ -195,7 +200,9 @@ impl Walk<'_> {
 
     /// A name has only one key, and each epoch only one record.
     pub(super) fn add_key(&mut self, record: &KeyRecord) {
-        let (key, identity, position) = (record.name.clone(), record.identity(), self.next_position());
+        let key = record.name.clone();
+        let identity = record.identity();
+        let position = self.next_position();
         if is_new_record(&self.cx, identity) {
             KEY_RECORDS.push(&self.cx.db, &key, record);
         }

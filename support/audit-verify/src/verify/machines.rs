@@ -74,7 +74,8 @@ pub(super) fn scope(cx: &Context<'_>, latest_roster: &Roster, walks: &[Walk<'_>]
 /// Checks that new machines began with a bundle that was active, and that the logs of former ones are those that their
 /// peers saw.
 pub(super) fn report(out: &mut Conclusion<'_, '_>, root_at: &dyn Fn(usize, u64) -> Option<Digest>) {
-    let (cx, walks) = (out.cx, out.walks);
+    let cx = out.cx;
+    let walks = out.walks;
     for walk in walks {
         if let (Some(pinned), Some(found)) = (cx.source.first(), walk.state.bundles.joined_under)
             && !ACTIVATED.has(&cx.db, &found)
@@ -85,7 +86,8 @@ pub(super) fn report(out: &mut Conclusion<'_, '_>, root_at: &dyn Fn(usize, u64) 
     }
     for FormerLogHead { position, machine, size, root } in FORMER_HEADS.items(&cx.db, ()).filter(|seen| seen.size > 0) {
         let former = walks.iter().enumerate().find(|(_, walk)| walk.machine == machine);
-        let (node, supplied) = (machine.node, former.map_or(0, |(_, walk)| walk.size()));
+        let node = machine.node;
+        let supplied = former.map_or(0, |(_, walk)| walk.size());
         if supplied < size {
             out.warn_at(Stage::Machines, position, WarningKind::FormerLogShort { node, entries_seen: size, supplied });
         } else if former.and_then(|(log, _)| root_at(log, size)) != Some(root) {

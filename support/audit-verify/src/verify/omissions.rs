@@ -154,7 +154,8 @@ pub(super) fn report(
 ) {
     let (Some(log), Some(seen_by)) = (out.walk(machine), out.cx.node(evidence.position.log)) else { return };
     let Some(gap) = Gap::of(out, log, evidence) else { return };
-    let (node, ((_, request), attempt)) = (log.machine.node.clone(), key.clone());
+    let node = log.machine.node.clone();
+    let ((_, request), attempt) = key.clone();
     let evidence_at = EntryRef { node: seen_by, entry_index: evidence.position.entry_index };
     let order = match omitted {
         Participation::Vote => encode(&(Stage::Votes, log.machine.clone(), key)),

@@ -18,7 +18,8 @@ pub(super) const OWN_MESSAGES: Table<(MachineId, Digest), ()> = Table::new(Tag::
 pub(super) fn report(out: &mut Conclusion<'_, '_>, machine: MachineId, digest: Digest, evidence: Evidence) {
     let at = evidence.position;
     let (Some(log), Some(seen_by)) = (out.walk(machine), out.cx.node(at.log)) else { return };
-    let (signer, order) = (log.machine.node.clone(), encode(&(Stage::Messages, log.machine.clone(), digest)));
+    let signer = log.machine.node.clone();
+    let order = encode(&(Stage::Messages, log.machine.clone(), digest));
     let evidence_at = EntryRef { node: seen_by, entry_index: at.entry_index };
     let problem = match Gap::of(out, log, evidence) {
         None => return,

@@ -101,8 +101,8 @@ impl Preparer {
     pub fn prepare(&self, entry: &[u8], roster: &RosterRef) -> Prepared {
         let mut event = decode_entry(entry);
         let opened = event.as_ref().ok().and_then(|event| self.open(&event.body, roster)).unwrap_or(Opened::Nothing);
-        let (leaf_hash, is_stripped) =
-            (leaf_hash(entry), event.as_mut().is_ok_and(|event| strip(event, &opened, roster)));
+        let leaf_hash = leaf_hash(entry);
+        let is_stripped = event.as_mut().is_ok_and(|event| strip(event, &opened, roster));
         Prepared { leaf_hash, event, entry: is_stripped.then(|| entry.to_vec()), roster: roster.bundle(), opened }
     }
 

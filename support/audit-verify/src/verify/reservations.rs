@@ -80,9 +80,11 @@ codec!(struct Units { from, to, holders });
 /// Adds the reservations of a vote or a certificate.
 pub(super) fn add(cx: &Context<'_>, grantor: Grantor, ballot: &Ballot, position: Position) {
     let Some(reservations) = &ballot.body.reservations else { return };
-    let (issued_at, exclusion_key) = (reservations.issued_at(), ballot.body.claimant().exclusion_key);
+    let issued_at = reservations.issued_at();
+    let exclusion_key = ballot.body.claimant().exclusion_key;
     for reserved in reservations.buckets() {
-        let (bucket, window_ms) = (reserved.bucket().0, reserved.window_ms());
+        let bucket = reserved.bucket().0;
+        let window_ms = reserved.window_ms();
         for interval in reserved.intervals() {
             let claimant = Claimant { issued_at, request: ballot.request.clone(), exclusion_key, window_ms };
             let reservation = Reservation { bucket, claimant, from: interval.from(), to: interval.to() };
@@ -100,12 +102,14 @@ pub(super) fn add(cx: &Context<'_>, grantor: Grantor, ballot: &Ballot, position:
 
 /// Ensures that the bucket's sweep will visit a new reservation.
 fn schedule(db: &Tables<'_>, Reservation { bucket, claimant, .. }: &Reservation) {
-    let (mut sweep, time) = (SWEEPS.get(db, bucket).unwrap_or_default(), claimant.issued_at.0);
+    let mut sweep = SWEEPS.get(db, bucket).unwrap_or_default();
+    let time = claimant.issued_at.0;
     sweep.window_max_ms = sweep.window_max_ms.max(claimant.window_ms);
     if time < sweep.checked {
         UNITS.scan(db, *bucket).for_each(|(key, _)| UNITS.remove(db, &key));
         OVERLAPS.scan_from(db, *bucket, time).for_each(|(key, _)| OVERLAPS.remove(db, &key));
-        (sweep.next, sweep.checked) = (time.saturating_sub(horizon_ms(sweep.window_max_ms)), time);
+        sweep.next = time.saturating_sub(horizon_ms(sweep.window_max_ms));
+        sweep.checked = time;
     }
     SWEEPS.set(db, bucket, &sweep);
     UNSWEPT.set(db, bucket, &());
@@ -132,7 +136,8 @@ pub(super) fn sweep(db: &Tables<'_>, until: UnixMillis) {
 /// Makes a reservation the latest one of its units, and records the overlaps if `is_unchecked`.
 fn visit(db: &Tables<'_>, reservation: &Reservation, grants: &[(Grantor, Position)], is_unchecked: bool) {
     let Reservation { bucket, claimant: new, .. } = reservation;
-    let (mut from, mut previous) = (reservation.from, None::<Units>);
+    let mut from = reservation.from;
+    let mut previous = None::<Units>;
     while from < reservation.to {
         let mut units = take_units(db, *bucket, from, reservation.to);
         from = units.to;
@@ -184,7 +189,8 @@ pub(super) fn report_overlaps(out: &mut Conclusion<'_, '_>) {
     sweep(&cx.db, UnixMillis(u64::MAX));
     for ((reservation, earlier, grantor), (position, issued_at)) in OVERLAPS.scan(&cx.db, ()) {
         let other = earlier.1;
-        let (voter, request) = (grantor.and_then(|voter| cx.machine(voter)), reservation.claimant.request.1);
+        let voter = grantor.and_then(|voter| cx.machine(voter));
+        let request = reservation.claimant.request.1;
         let problem = match &voter {
             None => Problem::ReservationsOverlap { bucket: reservation.bucket, request, other },
             Some(voter) => Problem::ReservedTwice { voter: voter.node.clone(), request, other },

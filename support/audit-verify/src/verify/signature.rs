@@ -254,12 +254,14 @@ mod tests {
         };
         let is_accepted = |modulus: &[u8], scheme, to_sign: &[u8], signature: &[u8]| {
             let key = PublicKey::from_key(HsmScheme::Rsa3072, modulus.strip_prefix(&[0]).unwrap()).unwrap();
-            let (path, public_key) = (DerivationPath::default(), key.to_spki());
+            let path = DerivationPath::default();
+            let public_key = key.to_spki();
             let logged = LoggedSignature { path, public_key, to_sign: to_sign.into(), signature: signature.into() };
             verify_all(std::slice::from_ref(&logged)) == Some(KeyKind::Hsm)
                 && matches_hsm_key(&record(&key, scheme), &logged)
         };
-        let (pss, pkcs1) = (ExactHsmScheme::Rsa3072, ExactHsmScheme::Rsa3072Pkcs1);
+        let pss = ExactHsmScheme::Rsa3072;
+        let pkcs1 = ExactHsmScheme::Rsa3072Pkcs1;
         let name = rsa_pss_verify::TestName::RsaPss3072Sha256Mgf1SaltLen32;
         for group in rsa_pss_verify::TestSet::load(name).unwrap().test_groups {
             for test in group.tests {

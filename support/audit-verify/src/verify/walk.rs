@@ -113,7 +113,8 @@ impl<'a> Walk<'a> {
         note: &str,
     ) -> Self {
         let machine = Machine::in_roster(&first_roster, node);
-        let (id, origin) = (cx.id_of(&machine), checkpoint::origin(&first_roster.cluster, node));
+        let id = cx.id_of(&machine);
+        let origin = checkpoint::origin(&first_roster.cluster, node);
         let identity = first_roster.node(node).map(|node| node.identity.clone());
         let verify = |key| Checkpoint::verify(note, &origin, &origin, key).map_err(Problem::Checkpoint);
         let checkpoint = identity.as_ref().map_or(Err(Problem::UnknownNode), verify);
@@ -126,7 +127,8 @@ impl<'a> Walk<'a> {
             counts: Counts::default(),
             findings: Vec::new(),
         });
-        let (roster, joined_later) = (cx.roster(state.roster), !machine.is_in(&cx.trusted_roster));
+        let roster = cx.roster(state.roster);
+        let joined_later = !machine.is_in(&cx.trusted_roster);
         let recent_intents = intents::RecentIntents::default();
         Self { cx, questions, machine, id, identity, joined_later, checkpoint, roster, state, step: 0, recent_intents }
     }

@@ -46,7 +46,8 @@ pub fn blank(script: &Script) -> String {
         notes,
         sections.into_iter().collect::<Html>(),
     );
-    let (header, footer) = (script.title.clone(), format!("Script {}", script.digest));
+    let header = script.title.clone();
+    let footer = format!("Script {}", script.digest);
     Page { kind: "Script of a key ceremony", title: &script.title, header, footer, marks: Vec::new(), body }.render()
 }
 

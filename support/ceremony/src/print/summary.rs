@@ -128,7 +128,9 @@ fn addresses(key: &KeyRecord, path: &str) -> Vec<(String, Html)> {
 
 /// The key's record with the public key at [`FIRST_ADDRESS`]. Solana wallets use the root key's address.
 fn first_receiving_key(key: &KeyRecord) -> Option<KeyRecord> {
-    let (scheme, public_key, account) = (key.scheme, key.public_key.clone(), DerivationPath::default());
+    let scheme = key.scheme;
+    let public_key = key.public_key.clone();
+    let account = DerivationPath::default();
     let wallet = Wallet { scheme, public_key, chain_code: Some(key.chain_code), account };
     let mut child = key.clone();
     child.public_key = wallet.key_at(&DerivationPath::parse(FIRST_ADDRESS).ok()?)?;

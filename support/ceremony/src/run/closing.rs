@@ -20,7 +20,8 @@ impl Run {
                 return Err(found.error("the closing record contradicts the records that it lists"));
             }
             let people: Vec<_> = self.participants().cloned().collect();
-            (self.closing, self.closing_mismatch) = (Some(found.signed_by_all(&people)?), None);
+            self.closing = Some(found.signed_by_all(&people)?);
+            self.closing_mismatch = None;
             break;
         }
         Ok(())

@@ -58,8 +58,11 @@ impl Run {
             text::check_typed("the reason", reason)?;
         }
         self.check_outcome(task, &outcome)?;
-        let (opening, step, seat) = (HexDigest(self.opening.digest), task.step.id.clone(), task.seat.clone());
-        let (time_ms, after) = (now.0, task.after.clone());
+        let opening = HexDigest(self.opening.digest);
+        let step = task.step.id.clone();
+        let seat = task.seat.clone();
+        let time_ms = now.0;
+        let after = task.after.clone();
         Ok(Body::Step(Box::new(StepRecord { opening, step, seat, time_ms, after, fields, outcome })))
     }
 
@@ -97,8 +100,8 @@ impl Run {
         if let Some(same) = last.filter(|last| is_waiting && last.body.action == action && last.body.reason == reason) {
             return Ok(Body::Exception(Box::new(same.body.clone())));
         }
-        let (opening, number) =
-            (HexDigest(self.opening.digest), last.map_or(1, |last| last.body.number.saturating_add(1)));
+        let opening = HexDigest(self.opening.digest);
+        let number = last.map_or(1, |last| last.body.number.saturating_add(1));
         Ok(Body::Exception(Box::new(Exception { opening, number, time_ms: now.0, reason: reason.into(), action })))
     }
 

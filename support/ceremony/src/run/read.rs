@@ -54,8 +54,10 @@ pub(super) fn records(files: &Files) -> Result<Records, Invalid> {
         _ => None,
     });
     let candidates: Vec<&Person> = opening.people.iter().chain(newcomers).collect();
-    let (mut openings, mut steps) = (BTreeMap::new(), BTreeMap::new());
-    let (mut exceptions, mut closings) = (BTreeMap::new(), BTreeMap::new());
+    let mut openings = BTreeMap::new();
+    let mut steps = BTreeMap::new();
+    let mut exceptions = BTreeMap::new();
+    let mut closings = BTreeMap::new();
     for one in &parsed {
         let signer =
             one.check(first.mode, opening_digest, opening, &candidates).map_err(|error| in_file(one.name, error))?;

@@ -31,7 +31,9 @@ impl Run {
                 let own = records.extract_if(.., |record| record.body.step == step.id && record.body.seat == *seat);
                 let is_skipped = self.skip_of(&step, seat).is_some();
                 let (set_aside, live) = own.partition(|record| is_skipped || self.is_set_aside(record));
-                let (step, seat, state) = (step.clone(), seat.clone(), TaskState::Waiting);
+                let step = step.clone();
+                let seat = seat.clone();
+                let state = TaskState::Waiting;
                 let task =
                     Task { step, seat, holder, state, records: live, set_aside, after: Vec::new(), dependencies };
                 let task = self.with_state(task);

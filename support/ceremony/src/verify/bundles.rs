@@ -9,8 +9,11 @@ use tally_policy::{Bundle, Ceremony, SignedBundle, Trust};
 
 /// The entry of `ceremonies.toml` that names this transcript. `None` unless a closed run has added or adopted its key.
 pub fn entry_lines(run: &Run) -> Option<String> {
-    let (transcript, key) = (run.transcript()?, run.key().filter(|_| run.script.releases_key() && !run.is_aborted())?);
-    let (name, script, identity) = (&key.name, run.script.digest, key.identity());
+    let transcript = run.transcript()?;
+    let key = run.key().filter(|_| run.script.releases_key() && !run.is_aborted())?;
+    let name = &key.name;
+    let script = run.script.digest;
+    let identity = key.identity();
     Some(format!(
         "[[key]]\nname = \"{name}\"\nscript = \"{script}\"\ntranscript = \"{transcript}\"\nidentity = \"{identity}\""
     ))
@@ -21,7 +24,8 @@ pub fn entry_lines(run: &Run) -> Option<String> {
 /// # Errors
 /// [`Invalid`].
 pub fn check_entry(run: &Run, bundle: &Bundle) -> Result<(), Invalid> {
-    let (name, cluster) = (&run.opening.body.key, &run.opening.body.cluster);
+    let name = &run.opening.body.key;
+    let cluster = &run.opening.body.cluster;
     require!(run.mode == Mode::Real, "these are the records of a rehearsal");
     require!(*cluster == bundle.roster().cluster, "the transcript is for the cluster {cluster}");
     require!(!run.is_aborted(), "the run was aborted");
@@ -50,7 +54,8 @@ pub fn check_adoption(key: &KeyName, bundle: &Bundle) -> Result<(), Invalid> {
 
 /// An entry's script and transcript are those of the run that released the key, so a drill compares only the key.
 fn compare(run: &Run, entry: &Ceremony) -> Result<(), Invalid> {
-    let (releases_key, digest) = (run.script.releases_key(), run.script.digest);
+    let releases_key = run.script.releases_key();
+    let digest = run.script.digest;
     require!(
         !releases_key || entry.script == digest,
         "ceremonies.toml names the script {}, but the run used {digest}",

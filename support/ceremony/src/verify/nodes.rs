@@ -64,7 +64,9 @@ impl<'a> Checker<'a> {
     }
 
     fn certificate(&mut self, log: &Evidence<'_>) {
-        let (node, name, n) = (&log.head.node, &self.key.name, self.key.threshold.n());
+        let node = &log.head.node;
+        let name = &self.key.name;
+        let n = self.key.threshold.n();
         let (status, text) = match &log.certified {
             Some(found) => (
                 Status::Verified,
@@ -82,7 +84,8 @@ impl<'a> Checker<'a> {
             Outcome::Program { sha256 } => Some(*sha256),
             _ => None,
         });
-        let (stated, pinned): (Vec<_>, _) = (stated.collect(), &self.run.script.tallyd);
+        let stated: Vec<_> = stated.collect();
+        let pinned = &self.run.script.tallyd;
         let (status, text) = match self.machine(log).map(|machine| HexDigest(machine.program)) {
             _ if stated.is_empty() && pinned.is_empty() => return,
             None if pinned.is_empty() => (Status::Statement, "the log does not say which program ran".into()),

@@ -27,7 +27,8 @@ fn every_instruction_to_destroy_a_wallet_names_its_other_accounts() {
 
 #[test]
 fn a_script_that_could_not_be_verified_is_refused() {
-    let (new_key, import) = (SHIPPED[0].1, SHIPPED[1].1);
+    let new_key = SHIPPED[0].1;
+    let import = SHIPPED[1].1;
     for (text, from, to, expected) in [
         (new_key, "format = 1", "format = 2", "reads format 1"),
         (new_key, "type = \"attest\"", "type = \"shell\"", "unknown variant `shell`"),
@@ -89,7 +90,8 @@ fn an_assignment_that_concentrates_power_is_refused() {
         "2 nodes can sign",
     );
 
-    let (cast, bundle) = (Cast::parse(people_file().as_bytes()).unwrap(), load(&bundle_with("", &["ada", "olga"])));
+    let cast = Cast::parse(people_file().as_bytes()).unwrap();
+    let bundle = load(&bundle_with("", &["ada", "olga"]));
     let opening = cast.opening(
         &script(),
         &bundle,

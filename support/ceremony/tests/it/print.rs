@@ -54,7 +54,8 @@ fn a_record_has_exceptions_first_and_keeps_statements_apart_from_evidence() {
         assert!(section(&html, "Participants").contains(&person.key.fingerprint().to_string()));
         assert_eq!(section(&html, "Signatures").contains(&person.full_name), person.name.as_str() != "cleo");
     }
-    let (verified, stated) = (section(&html, "Checks against"), section(&html, "The participants' own"));
+    let verified = section(&html, "Checks against");
+    let stated = section(&html, "The participants' own");
     assert!(verified.contains("is the certificate of cold") && !stated.contains("is the certificate of cold"));
     assert!(stated.contains("step begin took place") && !verified.contains("step begin took place"));
     for text in ["set this record aside", ESCAPED, "Skipped under exception 2", "Room 4"] {
@@ -65,10 +66,13 @@ fn a_record_has_exceptions_first_and_keeps_statements_apart_from_evidence() {
 
 #[test]
 fn every_page_of_a_record_that_proves_less_is_marked() {
-    let (closed, rehearsal) = (World::closed(Mode::Real, 1), World::closed(Mode::Rehearsal, 2));
-    let (passed, mut failed) = (closed.verify(&closed.logs()), closed.verify(&closed.logs()));
+    let closed = World::closed(Mode::Real, 1);
+    let rehearsal = World::closed(Mode::Rehearsal, 2);
+    let passed = closed.verify(&closed.logs());
+    let mut failed = closed.verify(&closed.logs());
     failed.add("HSM", Status::Failed, format!("node-2: the log says {MARKUP}\u{202e}"));
-    let (mut unfinished, mut aborted) = (World::open(Mode::Real, 3), World::open(Mode::Real, 4));
+    let mut unfinished = World::open(Mode::Real, 3);
+    let mut aborted = World::open(Mode::Real, 4);
     unfinished.perform_until("create");
     unfinished.propose(Proposal::Abort).unwrap();
     aborted.sign_pending();

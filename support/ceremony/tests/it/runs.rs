@@ -57,7 +57,8 @@ fn sites_work_apart_and_their_files_may_arrive_in_any_order() {
 #[test]
 fn a_failed_or_doubled_step_needs_an_exception_that_a_witness_signs() {
     let mut world = until("hsm");
-    let (olga, omar) = (world.task("hsm", "olga"), world.task("hsm", "omar"));
+    let olga = world.task("hsm", "olga");
+    let omar = world.task("hsm", "omar");
     let failed = world.record(olga, Outcome::Failed { reason: "No power".into() }, NOW);
     let twice = [NOW, NOW.plus(1)].map(|now| world.record(omar, world.outcome(omar), now));
     world.add(twice.into_iter().chain([failed.clone()]));
@@ -108,7 +109,8 @@ fn skipping_replacing_and_aborting_follow_their_rules() {
     for step in ["create", "drill"] {
         assert_error(world.propose(Proposal::Skip(step.into(), None)), "cannot be skipped");
     }
-    let (opening, seats) = (HexDigest(world.run.opening.digest), vec![world.task("drill", "olga").seat.clone()]);
+    let opening = HexDigest(world.run.opening.digest);
+    let seats = vec![world.task("drill", "olga").seat.clone()];
     let action = Action::Skip { step: "drill".into(), seats };
     let forged =
         Body::Exception(Box::new(Exception { opening, number: 1, time_ms: 0, reason: "Haste".into(), action }));

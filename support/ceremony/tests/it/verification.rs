@@ -42,7 +42,8 @@ fn removing_changing_or_adding_any_one_file_is_detected() {
     world.perform_until("trial");
     world.add([world.record(world.task("trial", "ada"), Outcome::Started { intent: HexBytes(vec![1]) }, NOW)]);
     world.perform_until("");
-    let (logs, bundle) = (world.logs(), load(&world.bundle));
+    let logs = world.logs();
+    let bundle = load(&world.bundle);
     let other_closing = forge(&world.run.draft_closing(heads(&logs), NOW.plus(1)).unwrap(), Mode::Real, "ada");
     world.close(&logs);
     assert!(world.verify(&logs).passed());
@@ -76,7 +77,8 @@ fn removing_changing_or_adding_any_one_file_is_detected() {
 
 #[test]
 fn records_of_a_rehearsal_or_of_another_run_are_refused() {
-    let (real, rehearsal) = (World::closed(Mode::Real, 1), World::closed(Mode::Rehearsal, 1));
+    let real = World::closed(Mode::Real, 1);
+    let rehearsal = World::closed(Mode::Rehearsal, 1);
     assert_eq!(real.run.opening.body, rehearsal.run.opening.body);
     assert_eq!(texts(&rehearsal.verify(&rehearsal.logs()), Status::Failed), "these are the records of a rehearsal\n");
     for (other, expected) in
@@ -123,7 +125,8 @@ fn logs_of_another_cluster_or_with_other_facts_fail() {
 
     // The participants sign checkpoints of these logs, so only the comparison of the facts can fail.
     let verify_with = |change: &dyn Fn(&mut Vec<EventBody>)| {
-        let (mut world, mut logs) = (finished.clone(), finished.logs());
+        let mut world = finished.clone();
+        let mut logs = finished.logs();
         logs.values_mut().for_each(change);
         world.close(&logs);
         texts(&world.verify(&logs), Status::Failed)
@@ -215,7 +218,8 @@ fn a_change_of_the_key_fails_before_the_closing_and_is_named_after_it() {
 #[test]
 fn the_bundle_must_name_this_script_transcript_and_key() {
     let world = World::closed(Mode::Real, 1);
-    let (run, entry) = (&world.run, entry_lines(&world.run).unwrap());
+    let run = &world.run;
+    let entry = entry_lines(&world.run).unwrap();
     check_entry(run, &load(&bundle_with(&entry, &["ada"]))).unwrap();
     assert_error(check_entry(run, &load(&world.bundle)), "names no transcript");
     for (digest, expected) in [

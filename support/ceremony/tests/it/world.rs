@@ -69,7 +69,8 @@ pub fn script() -> Script {
 pub fn bundle_with(ceremonies: &str, adas_keys: &[&str]) -> SignedBundle {
     let mut roster = "cluster = \"prod\"\nadmins_needed = 1\n".to_owned();
     for node in nodes() {
-        let (identity, tls) = (key_of(node.as_str()).verifying_key(), digest("TLS key", &node));
+        let identity = key_of(node.as_str()).verifying_key();
+        let tls = digest("TLS key", &node);
         roster += &format!(
             "[[node]]\nname = \"{node}\"\nrole = \"signer\"\naddress = \"{node}:7101\"\nidentity = \"{identity}\"\n\
              tls_spki_sha256 = \"{tls}\"\n"
@@ -132,10 +133,8 @@ impl World {
     }
 
     pub fn open_with(script: &Script, bundle: SignedBundle, mode: Mode, id: u8) -> Self {
-        let (cast, key) = (
-            Cast::parse(people_file().as_bytes()).unwrap(),
-            ("acme".parse().unwrap(), "cold".parse().unwrap(), nodes()),
-        );
+        let cast = Cast::parse(people_file().as_bytes()).unwrap();
+        let key = ("acme".parse().unwrap(), "cold".parse().unwrap(), nodes());
         let opening = cast.opening(script, &load(&bundle), key, Digest([id; 32]), NOW).unwrap();
         let files = Files::from([forge(&Body::Opening(Box::new(opening)), mode, "ada")]);
         Self { run: Run::load(&files).unwrap(), files, bundle }
@@ -169,7 +168,8 @@ impl World {
 
     pub fn key_record(&self) -> KeyRecord {
         let VerifyingKey::Ed25519(public) = key_of("cold").verifying_key() else { panic!() };
-        let (spec, opening) = (self.run.script.key, &self.run.opening.body);
+        let spec = self.run.script.key;
+        let opening = &self.run.opening.body;
         KeyRecord {
             cluster: opening.cluster.clone(),
             name: opening.key.clone(),
@@ -241,12 +241,15 @@ impl World {
     }
 
     pub fn logs(&self) -> Logs {
-        let (key, any_envelope) = (self.key_record(), key_of("boot").seal("type", vec![1]));
+        let key = self.key_record();
+        let any_envelope = key_of("boot").seal("type", vec![1]);
         let log = |node: NodeName| {
             let hsm_serial = format!("{:.16}", digest("HSM", &node).to_string());
             let machine = Some(BootMachine { program: Digest::of(b"tallyd"), hsm_serial, quote: None });
-            let (file_digest, recovery_key) = (digest("backup", &node), digest("recovery key", &node));
-            let (to_sign, public_key) = (self.trial_message(), key.public_key.clone());
+            let file_digest = digest("backup", &node);
+            let recovery_key = digest("recovery key", &node);
+            let to_sign = self.trial_message();
+            let public_key = key.public_key.clone();
             let signature = key_of("cold").sign(&to_sign);
             let events = vec![
                 EventBody::Boot {
@@ -310,7 +313,8 @@ pub fn heads(logs: &Logs) -> Vec<LogHead> {
 /// Verifies a run as a real one.
 pub fn verify_run(run: &Run, trusted: &Bundle, logs: &Logs) -> Report {
     let read = |head| {
-        let (mut evidence, head): (_, &LogHead) = (Evidence::new(run, head), head);
+        let mut evidence = Evidence::new(run, head);
+        let head: &LogHead = head;
         entries(&head.node, &logs[&head.node]).iter().for_each(|entry| evidence.add(entry));
         evidence
     };

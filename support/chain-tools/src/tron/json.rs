@@ -22,7 +22,8 @@ pub(super) fn read(text: &str) -> Result<(Vec<u8>, Map<String, Value>), BadTron>
     if members.take("signature").is_some_and(|signatures| signatures != Value::Array(Vec::new())) {
         return Err(BadTron::AlreadySigned);
     }
-    let (stated, id) = (members.bytes("raw_data_hex")?, members.bytes("txID")?);
+    let stated = members.bytes("raw_data_hex")?;
+    let id = members.bytes("txID")?;
     let (raw_data, is_compared) = match members.0.get("raw_data").filter(|raw_data| !raw_data.is_null()) {
         Some(described) => reconcile(described.clone(), stated)?,
         None if stated.is_empty() => return Err(BadTron::File("the JSON has no `raw_data` or `raw_data_hex`".into())),
@@ -54,10 +55,12 @@ fn reconcile(described: Value, stated: Vec<u8>) -> Result<(Vec<u8>, bool), BadTr
     };
     let mut contract = Members::of("contract", contract)?;
     let mut parameter = Members::of("parameter", contract.take("parameter"))?;
-    let (name, type_url) = (contract.text("type")?, parameter.text("type_url")?);
+    let name = contract.text("type")?;
+    let type_url = parameter.text("type_url")?;
     let mut fields = Members::of("value", parameter.take("value"))?;
     let owner_address = fields.address("owner_address")?;
-    let (kind, encoded) = (types::number(&name), encode_value(&name, owner_address.clone(), fields)?);
+    let kind = types::number(&name);
+    let encoded = encode_value(&name, owner_address.clone(), fields)?;
     let is_compared = encoded.is_some();
     let (kind, value) = match kind.zip(encoded) {
         Some(both) => both,
@@ -97,7 +100,8 @@ fn from_stated(name: &str, owner_address: &[u8], stated: &[u8]) -> Result<(i32, 
 fn encode_value(name: &str, owner_address: Vec<u8>, mut fields: Members) -> Result<Option<Vec<u8>>, BadTron> {
     let encoded = match name {
         types::TRANSFER => {
-            let (to_address, amount) = (fields.address("to_address")?, fields.number("amount")?);
+            let to_address = fields.address("to_address")?;
+            let amount = fields.number("amount")?;
             Transfer { owner_address, to_address, amount }.encode_to_vec()
         }
         types::TRIGGER => Trigger {

@@ -35,7 +35,8 @@ fn key_pair() -> Vec<u8> {
 /// An empty `path` searches the standard paths.
 fn find(file: impl AsRef<[u8]>, passphrase: &str, address: &str, path: &str) -> Result<FoundKey, KeyFileError> {
     let path = (!path.is_empty()).then(|| WalletPath::parse(path)).transpose()?;
-    let (passphrase, address) = (Passphrase::parse(passphrase.as_bytes())?, Address::parse(address)?);
+    let passphrase = Passphrase::parse(passphrase.as_bytes())?;
+    let address = Address::parse(address)?;
     KeyFile::parse(file.as_ref())?.find(&passphrase, &address, path.as_ref())
 }
 

@@ -39,7 +39,8 @@ pub fn untested_thresholds(files: &Files, cases: &[Case]) -> Result<Vec<Untested
         let current = text.get(range.clone()).unwrap_or_default();
         for mutated in neighbours(current) {
             let mut changed = files.clone();
-            let (before, after) = (text.get(..range.start), text.get(range.end..));
+            let before = text.get(..range.start);
+            let after = text.get(range.end..);
             let text = format!("{}{mutated}{}", before.unwrap_or_default(), after.unwrap_or_default());
             changed.insert(file.into(), text.into_bytes());
             // A change that stops the bundle from loading cannot go unnoticed.

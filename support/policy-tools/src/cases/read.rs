@@ -374,7 +374,9 @@ impl Reader<'_> {
 
 /// Converts a UTC date and time to milliseconds since 1970. Returns `None` for any other kind of value.
 fn parse_utc(at: &Datetime) -> Option<UnixMillis> {
-    let (date, time, offset) = (at.date?, at.time?, at.offset?);
+    let date = at.date?;
+    let time = at.time?;
+    let offset = at.offset?;
     let midnight = UnixMillis::of_day(date.year.into(), date.month.into(), date.day.into())?;
     let seconds = u64::from(time.hour) * 3_600 + u64::from(time.minute) * 60 + u64::from(time.second);
     matches!(offset, toml::value::Offset::Z)

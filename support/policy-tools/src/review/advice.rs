@@ -30,7 +30,8 @@ pub(super) fn warnings(bundle: &Bundle, files: &Files) -> Vec<Text> {
             ));
         }
     }
-    let (admins, needed) = (bundle.admins().names().len(), bundle.admins().needed().unwrap_or(usize::MAX));
+    let admins = bundle.admins().names().len();
+    let needed = bundle.admins().needed().unwrap_or(usize::MAX);
     if needed <= admins / 2 {
         found.push(coded!(
             "review.admin_minority",
@@ -103,7 +104,8 @@ fn cross_tenant_warning(rule: &str, action: &str) -> Text {
 
 /// Explains which approvals cannot be obtained, for which client, and why.
 fn unsatisfiable_approval_warning(u: &UnsatisfiableQuorum) -> Text {
-    let (required, group) = (u.required.needed, &u.required.group);
+    let required = u.required.needed;
+    let group = &u.required.group;
     let operators: Vec<_> = u.operators.iter().map(|approver| approver.as_str()).collect();
     coded!(
         "review.unsatisfiable",
@@ -131,7 +133,8 @@ fn example_keys() -> impl Iterator<Item = &'static str> {
 /// Returns the rules of a valid policy in order, without comments or whitespace. Strings are emptied unless they name
 /// an entity, so that a description is not mistaken for a condition.
 fn rules(policy: &str) -> Vec<String> {
-    let (mut finished_rules, mut rule) = (Vec::new(), String::new());
+    let mut finished_rules = Vec::new();
+    let mut rule = String::new();
     let mut rest = policy.chars().peekable();
     while let Some(c) = rest.next() {
         match c {

@@ -108,7 +108,8 @@ impl<'a> Permit<'a> {
     }
 
     fn may_permit_batches(&self) -> bool {
-        let (ast, batches) = (&self.rule.ast, &self.bundle.contracts().batches);
+        let ast = &self.rule.ast;
+        let batches = &self.bundle.contracts().batches;
         let may_be = |record, field, test: &dyn Fn(&str) -> bool| {
             let values = compared_values(ast, record, field);
             values.is_empty() || values.into_iter().any(test)

@@ -135,7 +135,9 @@ fn remove_references(files: &mut Files, active: &Files) {
             |files: &Files| rows(files, table).flat_map(|(_, row)| strings(&row, field)).collect::<BTreeSet<_>>();
         values(active).difference(&values(files)).cloned().collect()
     };
-    let (approvers, clients, groups) = (gone(APPROVER, APPROVER.key), gone(CLIENT, CLIENT.key), gone(CLIENT, "groups"));
+    let approvers = gone(APPROVER, APPROVER.key);
+    let clients = gone(CLIENT, CLIENT.key);
+    let groups = gone(CLIENT, "groups");
     edit_rows(files, GROUP, |block, fields| Some(without_values(block, fields, "persons", &approvers)));
     edit_rows(files, APPROVER, |block, fields| Some(without_values(block, fields, "clients", &clients)));
     for name in &approvers {

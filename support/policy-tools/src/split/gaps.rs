@@ -35,7 +35,8 @@ pub fn interruptions(active: &Bundle, first: &Bundle, second: BundleSource<'_>) 
         }
     }
     for case in Case::load_all(second.bundle, second.files).unwrap_or_default() {
-        let (between, after) = (case.run(first), case.run(second.bundle));
+        let between = case.run(first);
+        let after = case.run(second.bundle);
         if between.strictness() > after.strictness() {
             all.push(coded!(
                 "split.case",
@@ -53,7 +54,8 @@ fn payees(active: &Bundle, first: &Bundle, second: &Bundle) -> Vec<Text> {
     let blocked = difference(&lists::temporary_list(first.version()), first, second);
     let mut all = Vec::new();
     for list in second.lists().keys().filter(|list| !second.is_deny_list(list)) {
-        let (mut stopped, added) = (difference(list, active, first), difference(list, second, first));
+        let mut stopped = difference(list, active, first);
+        let added = difference(list, second, first);
         stopped.extend(difference(list, first, second).into_iter().filter(|e| blocked.binary_search(e).is_ok()));
         if !added.is_empty() {
             let waiting = coded!(

@@ -73,11 +73,13 @@ fn request(n: u64) -> (Value, RequestDetails, Vec<(Kind, Value)>) {
 fn payment(n: u64, details: RequestDetails) -> RequestDetails {
     let [chain, asset, coin] = (0..).zip(ASSETS).find(|(i, _)| *i == n % 7).map(|(_, row)| row).unwrap_or_default();
     let payout = |asset: &str, amount, to, payee| {
-        let (asset, amount) = (Some(asset.into()), Some(amount));
+        let asset = Some(asset.into());
+        let amount = Some(amount);
         Payout { asset, amount, contract: None, item: None, units: 0.into(), to, payee }
     };
     let amount = format!("{}.{:02}", n * 7_919 % 100_000, n % 100);
-    let (to, payee) = (format!("0x{}", hex(n % PAYEES, 40)), format!("Vendor {} Ltd", n % PAYEES));
+    let to = format!("0x{}", hex(n % PAYEES, 40));
+    let payee = format!("Vendor {} Ltd", n % PAYEES);
     let fee = Some(payout(coin, "0.002".into(), String::new(), None));
     RequestDetails {
         note: format!("Invoice 2026-{n:07} for services"),

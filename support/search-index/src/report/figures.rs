@@ -57,7 +57,8 @@ pub(super) struct Figures<'a> {
 
 impl<'a> Figures<'a> {
     pub(super) fn new(connection: &'a Connection, scope: &'a Scope, period: Period, entries: u64) -> Self {
-        let (since, until) = (period.since.0, period.until.0);
+        let since = period.since.0;
+        let until = period.until.0;
         let days_since = since.checked_next_multiple_of(DAY_MS).unwrap_or(u64::MAX).min(until);
         let days_until = (until - until % DAY_MS).max(days_since);
         let [since, days_since, days_until, until, entries] =
@@ -127,7 +128,8 @@ impl<'a> Figures<'a> {
 
     /// Calls `visit` with each change, oldest first.
     pub(super) fn changes(&self, mut visit: impl FnMut(Change)) -> Result<(), ActivityError> {
-        let (Self { since, until, entries, .. }, mut conditions) = (self, Conditions::default());
+        let Self { since, until, entries, .. } = self;
+        let mut conditions = Conditions::default();
         let visible = conditions.visibility(self.scope, "event");
         let sql = format!(
             "SELECT leaf, time, kind, key, who, detail FROM event INDEXED BY event_without_request
@@ -168,7 +170,8 @@ impl<'a> Figures<'a> {
         tail: &str,
         visit: impl FnMut(&Row<'_>) -> Visited,
     ) -> Result<(), ActivityError> {
-        let (Self { days_since, days_until, .. }, mut conditions) = (self, Conditions::default());
+        let Self { days_since, days_until, .. } = self;
+        let mut conditions = Conditions::default();
         let visible = conditions.visibility(self.scope, "request");
         let level = match level {
             Level::Tenants => "per_key = 0".to_owned(),

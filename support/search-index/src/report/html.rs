@@ -11,7 +11,8 @@ const STYLE: &str = "body{font:15px/1.45 system-ui,sans-serif;max-width:60rem;ma
 impl Report {
     /// The whole file.
     pub fn html(&self) -> String {
-        let (title, tables) = (escaped(&self.title), self.tables.iter().map(table).collect::<String>());
+        let title = escaped(&self.title);
+        let tables = self.tables.iter().map(table).collect::<String>();
         format!(
             "<!doctype html>\n<html lang=\"{}\"><meta charset=\"utf-8\">\
              <meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; style-src 'unsafe-inline'\">\

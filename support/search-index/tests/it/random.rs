@@ -53,14 +53,18 @@ fn id(request: usize) -> String {
 }
 
 fn random_log(random: &mut Random, keys: u64, length: u64) -> Log {
-    let (mut requests, mut events, mut all) = (Vec::<Request>::new(), Vec::new(), Vec::new());
+    let mut requests = Vec::<Request>::new();
+    let mut events = Vec::new();
+    let mut all = Vec::new();
     for entry in 0..length {
         // One event in three belongs to a new request.
         let number = requests.len().min(random.below(requests.len() as u64 * 3 / 2 + 1) as usize);
         let is_new = number == requests.len();
         if is_new {
-            let (tenant, key) = (["acme", "other"][random.below(2) as usize], format!("key-{}", random.below(keys)));
-            let (note, amount) = (random.text(12), random.below(1_000));
+            let tenant = ["acme", "other"][random.below(2) as usize];
+            let key = format!("key-{}", random.below(keys));
+            let note = random.text(12);
+            let amount = random.below(1_000);
             requests.push(Request { tenant, key, note, amount, has_asked_hr: false, state: "" });
         }
         let request = &mut requests[number];

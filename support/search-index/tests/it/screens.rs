@@ -68,7 +68,8 @@ fn of_asset(asset: &str, amount: &str) -> Payout {
 }
 
 fn payment(nonce: u8, amounts: &[&str]) -> RequestDetails {
-    let (fee, exclusion) = (Some(of_asset("ETH", "0.002")), Some(nonce.to_string()));
+    let fee = Some(of_asset("ETH", "0.002"));
+    let exclusion = Some(nonce.to_string());
     RequestDetails {
         payouts: amounts.iter().map(|amount| of_asset("USDC", amount)).collect(),
         side_effects: SideEffects { fee, exclusion, ..SideEffects::default() },
@@ -156,7 +157,8 @@ fn choices_and_outflow_show_nothing_outside_the_scope() {
     let choices = |scope: &Scope| json!(world.index.choices(scope).unwrap());
     let outflow = |scope: &Scope| world.outflow(scope, &[0, DAY_MS]);
     let [acme, globex] = ["acme", "globex"].map(|name| Scope::Tenant(name.parse().unwrap()));
-    let (of_acme, of_globex) = ("eip155:8453 USDC 0 0 0.3 2", "eip155:137 POL 0 0 5 1");
+    let of_acme = "eip155:8453 USDC 0 0 0.3 2";
+    let of_globex = "eip155:137 POL 0 0 5 1";
     let expected = json!({ "keys": ["deposits", "hot"], "chains": ["eip155:1", BASE], "assets": ["DAI", "USDC"] });
     assert_eq!(choices(&acme), expected);
     assert_eq!(
@@ -211,8 +213,8 @@ fn outflow_follows_the_callers_days_and_outlives_retention() {
     }
     world.now += DAY_MS;
     world.report(1, "final");
-    let (days, expected) =
-        ([0, midnight, midnight + DAY_MS], ["eip155:8453 USDC 0 1.5 0 1", "eip155:8453 USDC 65700000 0 1.5 1"]);
+    let days = [0, midnight, midnight + DAY_MS];
+    let expected = ["eip155:8453 USDC 0 1.5 0 1", "eip155:8453 USDC 65700000 0 1.5 1"];
     assert_eq!(world.outflow(&Scope::All, &days), expected);
     world.index.set_first_stored(3, UnixMillis(2 * DAY_MS)).unwrap();
     world.index.prune(3..3).unwrap();

@@ -28,7 +28,8 @@ impl MaliciousMember {
         match &mut body {
             Body::Exchange { exchange, .. } => match self.behaviour {
                 Behaviour::Watch => {
-                    (self.partial, self.exchange) = (Some(exchange.partial.clone()), Some(exchange.clone()));
+                    self.partial = Some(exchange.partial.clone());
+                    self.exchange = Some(exchange.clone());
                 }
                 Behaviour::Forward(how) => self.tamper_votes(cluster, how, &mut exchange.votes),
                 Behaviour::ReplayedSecondCall => *exchange = self.exchange.clone().expect("an earlier second call"),

@@ -239,7 +239,8 @@ impl LeaderHost for SimHost {
     }
 
     fn announce(&self, to: Audience, sign_request: &SignRequest, result: &[u8]) {
-        let (body, bundle) = (complete(sign_request, result), self.bundle());
+        let body = complete(sign_request, result);
+        let bundle = self.bundle();
         self.with(|cluster, node| match to {
             Audience::All => cluster.gossip(node, &body),
             Audience::Signers => {

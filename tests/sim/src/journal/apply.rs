@@ -23,7 +23,8 @@ impl Rows {
     pub fn commit(&mut self, batch: WriteBatch) -> Result<Committed, StoreError> {
         // No write touches the audit log, which is too long to copy for each write batch.
         let entries = std::mem::take(&mut self.entries);
-        let (mut next, first_entry) = (self.clone(), entries.len() as u64);
+        let mut next = self.clone();
+        let first_entry = entries.len() as u64;
         next.log_size = first_entry + batch.log_entries.len() as u64;
         let applied = batch.writes.iter().try_for_each(|write| next.apply(write, first_entry));
         if applied.is_ok() {
@@ -79,7 +80,8 @@ impl Rows {
             }
             Write::Vote { attempt, message, body } => {
                 let stored = self.set_attempt(&attempt, AttemptState::Voted(message.clone()));
-                (stored.message, stored.row.vote_body) = (Some(message), Some(body));
+                stored.message = Some(message);
+                stored.row.vote_body = Some(body);
             }
             Write::Release { attempt, partial, certificate } => {
                 self.set_attempt(&attempt, AttemptState::Released { partial, certificate });
@@ -102,7 +104,9 @@ impl Rows {
             Write::KeepPendingKey { name, record } => drop(self.kept_keys.insert(name, record)),
             Write::ActivateKey { name, certificate, at, .. } => {
                 let key = self.keys.get_mut(&name).expect(ROW_EXISTS);
-                (key.state, key.certificate, key.updated_at) = (KeyState::Active, Some(certificate), at);
+                key.state = KeyState::Active;
+                key.certificate = Some(certificate);
+                key.updated_at = at;
             }
             Write::PutHsmKey { name, record, intent, .. } => {
                 self.hsm_keys.insert(name, HsmKeyRow { record, intent, certificate: None });
@@ -130,7 +134,8 @@ impl Rows {
             Write::PeerIncarnation { node, incarnation } => _ = self.incarnations.insert(Some(node), incarnation),
             Write::PeerHead { node, size, root } => {
                 let head = self.peer_head_mut(node);
-                (head.size, head.root) = (size, root);
+                head.size = size;
+                head.root = root;
             }
             Write::PeerState { node, state: peer_record } => _ = self.peer_records.insert(node, peer_record),
             // Simulated nodes have no sinks.
@@ -154,7 +159,8 @@ impl Rows {
 
     fn set_state(&mut self, key: &RequestKey, state: RequestState, at: UnixMillis) -> &mut RequestRow {
         let row = self.requests.get_mut(key).expect(ROW_EXISTS);
-        (row.state, row.updated_at) = (state, at);
+        row.state = state;
+        row.updated_at = at;
         row
     }
 
@@ -243,7 +249,9 @@ impl Rows {
         match write {
             ApprovalWrite::MarkPending(new) => {
                 let row = self.pending.entry((new.tenant.clone(), new.request)).or_insert_with(|| new.clone());
-                (row.bundle, row.summary_digest, row.at) = (new.bundle, new.summary_digest, new.at);
+                row.bundle = new.bundle;
+                row.summary_digest = new.summary_digest;
+                row.at = new.at;
                 row.expires_at = row.expires_at.min(new.expires_at);
             }
             ApprovalWrite::Put(row) => {
@@ -271,7 +279,8 @@ impl Rows {
             }
             BundleWrite::Propose { bundle, previous, envelope, restrictive, at, vote_due_at: due } => {
                 let row = self.bundle_row(bundle, Some(previous), envelope, at);
-                (row.restrictive, row.vote_due_at) = (restrictive, due);
+                row.restrictive = restrictive;
+                row.vote_due_at = due;
             }
             BundleWrite::Vote { previous, bundle, message, .. } => {
                 self.bundle_votes.insert(previous, (bundle.digest, message));

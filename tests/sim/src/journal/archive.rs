@@ -38,7 +38,8 @@ impl Rows {
                 retention.segments.push(segment);
             }
             ArchiveWrite::Drop { before, announced_by } => {
-                (retention.marks.first_stored, retention.marks.announced_by) = (before, Some(announced_by));
+                retention.marks.first_stored = before;
+                retention.marks.announced_by = Some(announced_by);
                 self.spent.retain(|_, log_size| *log_size > before);
                 self.old_checkpoints.retain(|_, old| old.size >= before);
             }

@@ -74,9 +74,12 @@ impl StateSyncStore for JournalStore {
     fn list_request_ids(&self, after: Option<RequestRef<'_>>, limit: u32) -> Read<Vec<RequestIdRow>> {
         let rows = self.rows();
         let ids = rows.requests.iter().map(|(key, row)| {
-            let ((tenant, request), completed) = (key.clone(), matches!(row.state, RequestState::Completed(_)));
-            let (intent, voted) = (row.reserved_id.intent_digest, rows.voted.contains(key));
-            let (action, refused) = (row.reserved_id.action, matches!(row.state, RequestState::Refused(_)));
+            let (tenant, request) = key.clone();
+            let completed = matches!(row.state, RequestState::Completed(_));
+            let intent = row.reserved_id.intent_digest;
+            let voted = rows.voted.contains(key);
+            let action = row.reserved_id.action;
+            let refused = matches!(row.state, RequestState::Refused(_));
             (key.clone(), RequestIdRow { tenant, request, intent, completed, refused, action, voted })
         });
         page(ids, after.map(request_key), limit)

@@ -53,7 +53,8 @@ impl Cluster {
         let loaded = self.running_node(leader_name).key(&verified.intent().key).expect("the leader has the key");
         let others: Vec<NodeName> = loaded.record.participants.iter().filter(|p| *p != leader_name).cloned().collect();
         let peer_count = usize::from(loaded.record.threshold.t()) - 1;
-        let (first, last) = (others[..peer_count].to_vec(), others[others.len() - peer_count..].to_vec());
+        let first = others[..peer_count].to_vec();
+        let last = others[others.len() - peer_count..].to_vec();
         let own = arrival.envelope.clone();
         let sessions = match self.current_attack() {
             Attack::TwoSets => vec![(first, own.clone()), (last, own)],
@@ -76,7 +77,9 @@ impl Cluster {
         envelope: Envelope,
         loaded: LoadedKey,
     ) {
-        let (leader_name, attack, now) = (&arrival.node, self.current_attack(), self.clock(&arrival.node));
+        let leader_name = &arrival.node;
+        let attack = self.current_attack();
+        let now = self.clock(&arrival.node);
         let bundle = self.world.bundle.clone();
         let mut verified = admit::verify_intent(&bundle, envelope.clone()).expect("clients are honest");
         if verified.intent().client.as_str() == DESK {
@@ -154,7 +157,8 @@ impl Cluster {
         };
         if !first.is_empty() {
             let led_session = self.attacker().sessions.get_mut(&plan.session).expect("the session exists");
-            (led_session.pending_requests, led_session.delayed_proposals) = (first.len(), out);
+            led_session.pending_requests = first.len();
+            led_session.delayed_proposals = out;
             first.into_iter().for_each(|(voter, nth)| self.request_early_vote(plan.session, voter, nth));
             return;
         }
@@ -172,7 +176,8 @@ impl Cluster {
             pooled_presignature: None,
             reservations: plan.forged.as_ref().map(|l| l.wire.clone()).unwrap_or_default(),
         };
-        let (mut envelope, mut approvals) = (plan.envelope.clone(), plan.approvals.clone());
+        let mut envelope = plan.envelope.clone();
+        let mut approvals = plan.approvals.clone();
         let mut bundle = self.world.bundle.digest();
         let record = plan.loaded.record.clone();
         let signers = |names: &[&NodeName]| {
@@ -313,7 +318,8 @@ impl Cluster {
                 Body::Unfreeze { certificate: Arc::new(UnfreezeCertificate { votes: messages }) }
             }
             Attack::FreezeForged => {
-                let (scope, id) = (Scope::Key(key.clone()), FreezeId([7; 16]));
+                let scope = Scope::Key(key.clone());
+                let id = FreezeId([7; 16]);
                 let freeze = Freeze { cluster, scope, id, intent: Digest::of(b"nobody's"), time: self.now };
                 let victim = others.first().expect("others");
                 let boot_cert = self.nodes[victim].running.as_ref().map(|live| live.boot.cert().clone());

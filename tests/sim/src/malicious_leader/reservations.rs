@@ -102,7 +102,8 @@ fn corrupt_encoding(attack: Attack, original: &[u8]) -> Vec<u8> {
     let number = |bytes: &[u8]| u128::from_be_bytes(bytes.try_into().expect("sixteen bytes"));
     let range = |from: u128, to: u128| [from.to_be_bytes(), to.to_be_bytes()].concat();
     let Some(bucket) = body.buckets.first_mut() else { return Vec::new() };
-    let (from, to) = (number(&bucket.intervals[0][..16]), number(&bucket.intervals[0][16..]));
+    let from = number(&bucket.intervals[0][..16]);
+    let to = number(&bucket.intervals[0][16..]);
     let max = number(&bucket.max);
     match attack {
         Attack::ReservationsOutsideBucket => bucket.intervals = vec![range(max, max + to - from)],

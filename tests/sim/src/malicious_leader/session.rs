@@ -113,9 +113,13 @@ impl Cluster {
         } else {
             verdicts
         };
-        let (envelope, verdicts, body) = (Arc::new(envelope), Arc::new(verdicts), Arc::new(body));
+        let envelope = Arc::new(envelope);
+        let verdicts = Arc::new(verdicts);
+        let body = Arc::new(body);
         for voter in voters {
-            let (envelope, verdicts, body) = (envelope.clone(), verdicts.clone(), body.clone());
+            let envelope = envelope.clone();
+            let verdicts = verdicts.clone();
+            let body = body.clone();
             self.send_unchecked(
                 &leader_name,
                 voter,

@@ -88,8 +88,10 @@ impl Cluster {
     fn shifted_vote(&self, vote: &VoteBody, nth: u128) -> VoteBody {
         let Some(reservations) = vote.reservations.as_ref() else { return vote.clone() };
         let reservation = &reservations.buckets()[0];
-        let (bucket, max, window_ms, amount) =
-            (reservation.bucket(), reservation.max(), reservation.window_ms(), reservation.amount());
+        let bucket = reservation.bucket();
+        let max = reservation.max();
+        let window_ms = reservation.window_ms();
+        let amount = reservation.amount();
         let charge = Charge { limit: self.world.limit_id(), bucket, max, window_ms, amount };
         let from = reservation.intervals()[0].from() + nth * amount;
         VoteBody { reservations: Some(reserve_at(&charge, from, reservations.issued_at())), ..vote.clone() }
@@ -100,7 +102,8 @@ impl Cluster {
         let leader_name = self.attacker().node.clone();
         let led = &self.attacker().sessions[&key];
         let start = led.inputs.as_ref().expect("a session that has not begun");
-        let (permit, mut envelope) = (start.reserved.permit(), led.arrival.envelope.clone());
+        let permit = start.reserved.permit();
+        let mut envelope = led.arrival.envelope.clone();
         let sign_request = permit.subject();
         let intent = sign_request.intent();
         let vote = VoteBody {
@@ -129,7 +132,8 @@ impl Cluster {
             Attack::VoteWithoutReservations => VoteBody { reservations: None, ..vote },
             _ => self.shifted_vote(&vote, nth),
         };
-        let (envelope, body) = (Arc::new(envelope), Arc::new(vote.to_bytes()));
+        let envelope = Arc::new(envelope);
+        let body = Arc::new(vote.to_bytes());
         let verdicts = Arc::new(self.attacker().approvals.clone());
         self.send_unchecked(
             &leader_name,

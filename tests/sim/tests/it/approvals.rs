@@ -196,10 +196,8 @@ struct MaliciousRun<'a> {
 impl<'a> MaliciousRun<'a> {
     /// Sets up a run in which the first request has succeeded.
     fn new(genesis: &'a Genesis, seed: u64) -> Self {
-        let (first, second) = (
-            genesis.world.message_request_needing_approval(1, "the first"),
-            genesis.world.message_request_needing_approval(2, "the second"),
-        );
+        let first = genesis.world.message_request_needing_approval(1, "the first");
+        let second = genesis.world.message_request_needing_approval(2, "the second");
         let leader = genesis.world.names[seed as usize % 3].clone();
         let mut cluster = Cluster::new(genesis, seed, Faults::NONE);
         cluster.corrupt_leader(&leader, vec![first.clone()]);
@@ -242,7 +240,8 @@ impl<'a> MaliciousRun<'a> {
     }
 
     fn check(&mut self) {
-        let (leader, both) = (self.leader.clone(), [self.first.clone(), self.second.clone()]);
+        let leader = self.leader.clone();
+        let both = [self.first.clone(), self.second.clone()];
         self.cluster.verify(self.genesis, &both, |name| *name != leader);
         self.cluster.verify_logs(|name| *name != leader);
         assert_no_violations(&self.cluster, self.seed);
@@ -251,8 +250,10 @@ impl<'a> MaliciousRun<'a> {
 
 /// The invalid approval sets that a leader presents, each with the error that honest nodes return.
 fn invalid_approvals(genesis: &Genesis, run: &MaliciousRun<'_>) -> Vec<(&'static str, Vec<Envelope>, Reason)> {
-    let (valid, record) = (run.valid_approvals(), &genesis.created.record);
-    let (alice, bob) = (valid[0].clone(), valid[1].clone());
+    let valid = run.valid_approvals();
+    let record = &genesis.created.record;
+    let alice = valid[0].clone();
+    let bob = valid[1].clone();
     let by = |approver, verdict, with| genesis.world.sign_verdict(record, &run.second, (approver, verdict), with);
     let of_first = |approver| sign_verdict(genesis, &run.first, approver, Approve);
     let mut moved = bob.clone();

@@ -86,7 +86,8 @@ impl<'a> Run<'a> {
 
     /// Checks the invariants, who is blamed, and that the cluster recovers once the misbehaviour stops.
     fn assert_outcome(mut self, blame: Blame, expected_text: &str) {
-        let (honest, requests) = (self.honest(), self.requests.clone());
+        let honest = self.honest();
+        let requests = self.requests.clone();
         self.cluster.verify(self.genesis, &requests, &honest);
         self.cluster.verify_logs(&honest);
         let failures: Vec<_> = self.cluster.history.failures.iter().filter(|f| honest(&f.node)).cloned().collect();
@@ -215,7 +216,8 @@ fn attack_concurrent_sessions(seed: u64, lax_bans: bool) -> (usize, Vec<String>)
 
 #[test]
 fn s_3_15_ban_aborts_every_open_session_and_disabling_that_is_detected() {
-    let (mut ended, mut found) = (0, 0);
+    let mut ended = 0;
+    let mut found = 0;
     for seed in 0..runs(5) {
         let (sessions, violations) = attack_concurrent_sessions(seed, false);
         assert!(violations.is_empty(), "seed {seed}:\n{}", violations.join("\n"));

@@ -62,7 +62,8 @@ fn switch_node_by_node() {
 
 /// Lost partial signatures leave attempts of the legacy engine unfinished, to be completed after the switch.
 fn switch_under_faults(seed: u64) {
-    let (names, mut rng) = (&LEGACY_ECDSA.world.names, StdRng::seed_from_u64(seed));
+    let names = &LEGACY_ECDSA.world.names;
+    let mut rng = StdRng::seed_from_u64(seed);
     let mut cluster = before_the_switch(seed);
     cluster.set_faults(Faults { drop: 0.02, drop_partial: 0.4, slow_write: 0.3, ..Faults::NONE });
     let mut any_node = || &names[rng.random_range(0..names.len())];

@@ -17,7 +17,8 @@ fn genesis(max: u128) -> Genesis {
 /// Runs the schedule. Returns the cluster and the response to the second intent.
 fn run_schedule(genesis: &Genesis, votes_are_forgotten: bool) -> (Cluster, Result<Vec<u8>, Refusal>) {
     let [m, a, b, w] = [0, 1, 2, 3].map(|i: usize| genesis.world.names[i].clone());
-    let (first, second) = (genesis.world.message_request(2, FIRST), genesis.world.message_request(2, SECOND));
+    let first = genesis.world.message_request(2, FIRST);
+    let second = genesis.world.message_request(2, SECOND);
     let mut cluster = Cluster::new(genesis, 1, Faults::NONE);
     if votes_are_forgotten {
         cluster.forget_votes();

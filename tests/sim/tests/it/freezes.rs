@@ -103,7 +103,8 @@ fn s_2_16_three_of_five_release_nothing_after_receiving_a_freeze() {
 fn freeze_during_signing_stops_any_further_release() {
     let genesis = &*TWO_OF_THREE;
     let [one, two, three] = genesis.world.names.as_slice() else { panic!("three nodes") };
-    let (note, mut between) = (genesis.world.message_request(1, "late"), 0);
+    let note = genesis.world.message_request(1, "late");
+    let mut between = 0;
     for seed in 0..400 {
         let mut cluster = Cluster::new(genesis, seed, Faults::NONE);
         cluster.heal(Some(three));

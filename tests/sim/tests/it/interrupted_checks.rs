@@ -8,7 +8,8 @@ use tally_sim::{Cluster, Faults, Genesis};
 
 /// A cluster whose first node has counted `times` interruptions for the second.
 fn interrupted(genesis: &Genesis, times: u32, seed: u64) -> Cluster {
-    let (names, key) = (&genesis.world.names, &genesis.created.record.name);
+    let names = &genesis.world.names;
+    let key = &genesis.created.record.name;
     let mut cluster = Cluster::new(genesis, seed, Faults::NONE);
     (0..times).for_each(|_| cluster.count_interruption(&names[0], key, &names[1]));
     cluster

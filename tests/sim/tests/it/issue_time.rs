@@ -57,7 +57,8 @@ fn one_slow_signature_finds_its_voters_only_from_edition_four() {
 fn members_vote_only_for_an_issue_time_near_their_own_clocks() {
     let genesis = third_edition(3, 2);
     for shift_ms in [-60_000, 60_000] {
-        let (mut cluster, leader) = (Cluster::new(&genesis, 1, Faults::NONE), &genesis.world.names[0]);
+        let mut cluster = Cluster::new(&genesis, 1, Faults::NONE);
+        let leader = &genesis.world.names[0];
         cluster.corrupt(leader);
         cluster.misbehave(Behaviour::ShiftIssueTime(shift_ms));
         assert!(sign(&mut cluster, &genesis).is_err());

@@ -123,7 +123,8 @@ const ATTACKS: [(Attack, Reaction); 64] = [
 
 /// Whether a deviation applies to this cluster.
 fn applies(attack: Attack, genesis: &Genesis) -> bool {
-    let (limit, t) = (genesis.world.limit.is_some(), genesis.created.record.threshold.t());
+    let limit = genesis.world.limit.is_some();
+    let t = genesis.created.record.threshold.t();
     let witnesses = genesis.world.names.len() > genesis.world.signers;
     match attack {
         Attack::SignersDiffer | Attack::ReservationsDifferForMembers | Attack::VotesWithheldFromOne => t > 2,
@@ -170,7 +171,8 @@ impl<'a> Run<'a> {
     /// available.
     fn new(genesis: &'a Genesis, attack: Attack, seed: u64) -> Self {
         let names = &genesis.world.names;
-        let (leader, colluding) = (names[seed as usize % 3].clone(), genesis.created.record.threshold.t() > 2);
+        let leader = names[seed as usize % 3].clone();
+        let colluding = genesis.created.record.threshold.t() > 2;
         let accomplice = colluding.then(|| names[4].clone());
         let restored = (names.len() > genesis.world.signers).then(|| names.last().unwrap().clone());
         let requests: Vec<_> = (1..=3).map(|id| genesis.world.message_request(id, "nine byte")).collect();
@@ -338,7 +340,8 @@ impl<'a> Run<'a> {
     }
 
     fn check(&mut self) {
-        let (honest, mut requests) = (self.honest(), self.requests.clone());
+        let honest = self.honest();
+        let mut requests = self.requests.clone();
         requests.push(self.genesis.world.message_request(2, TWIN));
         self.cluster.verify(self.genesis, &requests, &honest);
         // A leader that votes twice, or breaks its promise, can have a second signature over the same digest (ADR 2).

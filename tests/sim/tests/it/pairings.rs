@@ -21,7 +21,8 @@ fn failures_at(cluster: &Cluster, node: &NodeName, text: &str) -> usize {
 #[test]
 fn concurrent_requests_after_a_restart_share_one_new_pairing() {
     let [first, second, third] = ECDSA.world.names.as_slice() else { panic!("three nodes") };
-    let (mut cluster, mut requests) = (Cluster::new(&ECDSA, 1, Faults::NONE), Vec::new());
+    let mut cluster = Cluster::new(&ECDSA, 1, Faults::NONE);
+    let mut requests = Vec::new();
     // The third node is down throughout, so the first wave begins without any pairing.
     for (wave, restarted) in (0..).zip([third, first, second]) {
         cluster.crash(restarted);
@@ -96,7 +97,8 @@ fn failed_check_bans_its_sender_and_the_others_sign() {
         (&*ECDSA, Behaviour::FlipPartial, true, "Partial"),
     ];
     for (genesis, behaviour, is_pooled, check) in cases {
-        let (cluster, names) = (sign_despite(genesis, behaviour, is_pooled), &genesis.world.names);
+        let cluster = sign_despite(genesis, behaviour, is_pooled);
+        let names = &genesis.world.names;
         let failures = &cluster.history.failures;
         let names_check = |detail: &String| detail.contains(check);
         assert!(failures.iter().any(|f| f.refusal.metadata.get("detail").is_some_and(names_check)), "{failures:#?}");
@@ -129,7 +131,8 @@ fn assert_only_the_ban_is_violated(cluster: &Cluster) {
 
 #[test]
 fn one_of_many_concurrent_extensions_is_checked_even_if_the_ban_does_not_end_their_sessions() {
-    let (first, mut refused) = (&ECDSA.world.names[0], 0);
+    let first = &ECDSA.world.names[0];
+    let mut refused = 0;
     for seed in 0..2 {
         let mut cluster = with_only_a_malicious_peer(seed, Faults { lax_bans: true, ..Faults::NONE });
         pay(&mut cluster, first, 1).unwrap();

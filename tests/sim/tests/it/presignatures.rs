@@ -31,7 +31,8 @@ fn two_signers_need_one_call_and_more_signers_or_a_limit_need_only_the_online_ro
         Genesis::from_world(World::new(3, 0, Some(Limit { max: 99, window_ms: 60_000 })), Scheme::Ed25519, 2, 7);
     let cases = [(&*TWO_OF_THREE, 1, 0), (&*ECDSA, 1, 0), (&*TAPROOT, 1, 0), (&*THREE_OF_FIVE, 0, 3), (&limited, 0, 2)];
     for (genesis, replies, members) in cases {
-        let (mut cluster, leader) = (with_full_pools(genesis, 3), &genesis.world.names[0]);
+        let mut cluster = with_full_pools(genesis, 3);
+        let leader = &genesis.world.names[0];
         let (request, signed) = submit(&mut cluster, genesis, leader, 1);
         assert!(signed && cluster.history.failures.is_empty(), "{:?}", cluster.history.failures);
         assert_eq!(
@@ -50,7 +51,8 @@ fn two_signers_need_one_call_and_more_signers_or_a_limit_need_only_the_online_ro
 #[test]
 fn a_restart_empties_the_pool_and_the_leader_finds_out_within_the_call() {
     for genesis in [&*TWO_OF_THREE, &*THREE_OF_FIVE] {
-        let (mut cluster, (leader, others)) = (with_full_pools(genesis, 5), genesis.world.names.split_first().unwrap());
+        let mut cluster = with_full_pools(genesis, 5);
+        let (leader, others) = genesis.world.names.split_first().unwrap();
         others.iter().for_each(|name| cluster.crash(name));
         cluster.heal(None);
         assert!(others.iter().all(|name| cluster.presignatures(name) == (0, 0)));
@@ -64,7 +66,8 @@ fn a_restart_empties_the_pool_and_the_leader_finds_out_within_the_call() {
 
 #[test]
 fn a_leader_that_missed_a_result_and_voted_for_other_content_still_gives_the_result() {
-    let (genesis, names) = (&*TWO_OF_THREE, &TWO_OF_THREE.world.names);
+    let genesis = &*TWO_OF_THREE;
+    let names = &TWO_OF_THREE.world.names;
     let mut cluster = Cluster::new(genesis, 2, Faults::NONE);
     let [first, other] = ["this", "that"].map(|text| genesis.world.message_request(1, text));
     let response = |cluster: &mut Cluster, at: &NodeName, request: &Envelope| {
@@ -86,7 +89,8 @@ fn a_leader_that_missed_a_result_and_voted_for_other_content_still_gives_the_res
 
 #[test]
 fn leader_takes_the_presignature_with_the_nearest_peer_whichever_is_older() {
-    let (genesis, names) = (&*TWO_OF_THREE, &TWO_OF_THREE.world.names);
+    let genesis = &*TWO_OF_THREE;
+    let names = &TWO_OF_THREE.world.names;
     for (near, distant) in [(&names[1], &names[2]), (&names[2], &names[1])] {
         let mut cluster = with_full_pools(genesis, 1);
         let pool = cluster.pool_of(&names[0]);
@@ -114,7 +118,8 @@ fn leader_takes_the_presignature_with_the_nearest_peer_whichever_is_older() {
 
 #[test]
 fn expired_presignature_is_not_used() {
-    let (genesis, leader) = (&*TWO_OF_THREE, &TWO_OF_THREE.world.names[0]);
+    let genesis = &*TWO_OF_THREE;
+    let leader = &TWO_OF_THREE.world.names[0];
     let mut cluster = with_full_pools(genesis, 1);
     cluster.skip_to(cluster.now().plus(20_000));
     assert!(submit(&mut cluster, genesis, leader, 1).1);
@@ -131,7 +136,8 @@ fn malicious_node_cannot_get_a_chosen_signature_or_reuse_a_presignature() {
         let attacks =
             if genesis.created.record.scheme == Scheme::EcdsaSecp256k1 { &attacks[..3] } else { &attacks[..] };
         for (attack, leads) in attacks.iter().flat_map(|attack| [(*attack, false), (*attack, true)]) {
-            let (first, malicious) = (&genesis.world.names[0], &genesis.world.names[1]);
+            let first = &genesis.world.names[0];
+            let malicious = &genesis.world.names[1];
             let mut cluster = Cluster::new(genesis, 1, Faults::NONE);
             cluster.corrupt(malicious);
             cluster.presign();
@@ -161,7 +167,8 @@ fn malicious_node_cannot_get_a_chosen_signature_or_reuse_a_presignature() {
 
 #[test]
 fn s_3_15_failed_check_during_refill_bans_the_peer_and_discards_its_presignatures() {
-    let (first, malicious) = (&ECDSA.world.names[0], &ECDSA.world.names[1]);
+    let first = &ECDSA.world.names[0];
+    let malicious = &ECDSA.world.names[1];
     let mut cluster = Cluster::new(&ECDSA, 1, Faults::NONE);
     cluster.corrupt(malicious);
     cluster.presign();
@@ -176,8 +183,10 @@ fn s_3_15_failed_check_during_refill_bans_the_peer_and_discards_its_presignature
 
 #[test]
 fn s_3_15_ban_for_an_invalid_single_call_partial_is_stored_despite_an_initial_disk_error() {
-    let (genesis, mut banned) = (&*TWO_OF_THREE, 0);
-    let (first, malicious) = (&genesis.world.names[0], &genesis.world.names[1]);
+    let genesis = &*TWO_OF_THREE;
+    let mut banned = 0;
+    let first = &genesis.world.names[0];
+    let malicious = &genesis.world.names[1];
     for seed in 0..24 {
         let mut cluster = Cluster::new(genesis, seed, Faults::NONE);
         cluster.corrupt(malicious);

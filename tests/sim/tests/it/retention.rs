@@ -24,11 +24,14 @@ fn twins(genesis: &Genesis, id: u8) -> [Envelope; 2] {
 
 /// Each round has a new request, and repeats earlier IDs with either intent. Every third run replaces a machine.
 fn run_schedules(genesis: &Genesis, runs: u64) {
-    let (mut drops, mut final_answers) = (0, 0);
+    let mut drops = 0;
+    let mut final_answers = 0;
     for seed in seeds(runs) {
         println!("SIM_SEED={seed}");
-        let (mut cluster, mut rng) = (cluster_of(genesis, seed, Faults::NONE), StdRng::seed_from_u64(!seed));
-        let (mut requests, mut calls) = (Vec::new(), Vec::new());
+        let mut cluster = cluster_of(genesis, seed, Faults::NONE);
+        let mut rng = StdRng::seed_from_u64(!seed);
+        let mut requests = Vec::new();
+        let mut calls = Vec::new();
         cluster.enable_retention();
         cluster.enable_catch_up();
         for id in 1..=4 {

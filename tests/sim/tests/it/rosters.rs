@@ -85,11 +85,13 @@ fn send_requests(cluster: &mut Cluster, requests: &mut Vec<Envelope>, rng: &mut 
 /// Makes the changes one after the other, each in the middle of requests and faults. The disk of `restored` goes back
 /// to its first state before each.
 fn run_schedule(genesis: &Genesis, changes: &[Change], restored: Option<u8>) {
-    let (mut releases, mut pages) = (0, 0);
+    let mut releases = 0;
+    let mut pages = 0;
     for seed in seeds(8) {
         println!("SIM_SEED={seed}");
-        let (mut cluster, mut rng, mut requests) =
-            (with_malicious_node(genesis, seed), StdRng::seed_from_u64(!seed), Vec::new());
+        let mut cluster = with_malicious_node(genesis, seed);
+        let mut rng = StdRng::seed_from_u64(!seed);
+        let mut requests = Vec::new();
         cluster.enable_catch_up();
         send_requests(&mut cluster, &mut requests, &mut rng);
         for change in changes {

@@ -31,7 +31,8 @@ fn rerandomisation_entropy_is_fixed_only_after_the_digest() {
         let subject = admit::decode_sign_request(verified, Some((&genesis.created.record, KeyState::Active))).unwrap();
         (vote.digest, sign_inputs(&subject, &vote.session, &vote.nonce_binding)[0].entropy)
     };
-    let (one, other) = (signed("pay one"), signed("pay two"));
+    let one = signed("pay one");
+    let other = signed("pay two");
     assert_eq!(one, signed("pay one"), "all else is not the same");
     assert!(one.0 != other.0 && one.1 != other.1);
 }

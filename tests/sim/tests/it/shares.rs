@@ -15,11 +15,13 @@ fn genesis(signers: u8, witnesses: u8, scheme: Scheme) -> Genesis {
 #[test]
 fn latest_epoch_always_has_its_shares_and_a_healed_cluster_resumes() {
     let clusters = [genesis(3, 0, Scheme::Taproot), genesis(3, 2, Scheme::Ed25519), genesis(5, 0, Scheme::Taproot)];
-    let (mut runs, mut certified) = (0, 0);
+    let mut runs = 0;
+    let mut certified = 0;
     for seed in seeds(15) {
         let mut changes = ShareChangeRun::new(&clusters[seed as usize % clusters.len()], seed);
         assert_eq!(changes.run(EVENTS), Ok(()), "SIM_SEED={seed}");
-        (runs, certified) = (runs + 1, certified + changes.certified.len());
+        runs = runs + 1;
+        certified = certified + changes.certified.len();
     }
     assert!(runs == 1 || certified >= 2 * runs, "the faults let too little happen: {certified} in {runs} runs");
 }

@@ -60,7 +60,9 @@ fn a_limit_takes_two_round_trips_under_edition_three_and_three_under_edition_two
     let no_witness = edition_three(0, LIMIT, Scheme::Taproot);
     for (genesis, expected) in [(&*WITNESSED, (4, 1)), (&*ECDSA, (4, 1)), (&no_witness, (4, 1)), (&edition_two, (6, 0))]
     {
-        let (mut cluster, names, envelope) = (with_full_pools(genesis, 1), &genesis.world.names, request(genesis, 1));
+        let mut cluster = with_full_pools(genesis, 1);
+        let names = &genesis.world.names;
+        let envelope = request(genesis, 1);
         let call = cluster.call_now(&names[0], &envelope);
         let (result, hops) = hop_until_answered(&mut cluster, call);
         assert_eq!((hops, count(&cluster, "second call answered")), expected);
@@ -104,7 +106,8 @@ type Interference<'a> = dyn Fn(&mut Cluster, &NodeName) + 'a;
 /// Each case changes the member's state while the second call is in flight.
 #[test]
 fn member_gives_no_partial_after_a_promise_a_restart_or_a_long_wait() {
-    let (genesis, leader) = (&*WITNESSED, &WITNESSED.world.names[0]);
+    let genesis = &*WITNESSED;
+    let leader = &WITNESSED.world.names[0];
     let envelope = request(genesis, 1);
     // A member that is asked to lead the request first abandons the attempt in which it has voted.
     let promise = |cluster: &mut Cluster, member: &NodeName| drop(sign(cluster, member, &envelope));
@@ -130,7 +133,8 @@ fn member_gives_no_partial_after_a_promise_a_restart_or_a_long_wait() {
 /// The leader answers its client, and is then restored from a copy that has its vote but not its result. Returns
 /// whether a retry gets the same result. The packets that are in flight at the answer make `further_hops` hops.
 fn result_survives_a_restore(mut cluster: Cluster, genesis: &Genesis, further_hops: u32, heartbeats: bool) -> bool {
-    let (signers, envelope) = (&genesis.world.names[..3], request(genesis, 1));
+    let signers = &genesis.world.names[..3];
+    let envelope = request(genesis, 1);
     let exchange_heartbeats = |cluster: &mut Cluster| heartbeats.then(|| cluster.enable_heartbeats());
     exchange_heartbeats(&mut cluster);
     let call = cluster.call_now(&signers[0], &envelope);

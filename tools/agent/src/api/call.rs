@@ -103,7 +103,8 @@ impl<'a> Call<'a> {
         send: impl AsyncFn(&Client, &SignedIntent, &Attached) -> Result<Reply, ClientError>,
         verify: impl FnOnce(&SignedIntent, Reply) -> Result<Verified, Problem>,
     ) -> Result<Verified, Problem> {
-        let (client, ledger) = (&self.agent.client, &self.agent.ledger);
+        let client = &self.agent.client;
+        let ledger = &self.agent.ledger;
         let sign = |stamp: Stamp| {
             let (params, attached) = build(&stamp)?;
             let params = self.valid_for_seconds.into_iter().fold(params, |params, s| params.valid_for(s * SECOND_MS));

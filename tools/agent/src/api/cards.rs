@@ -18,7 +18,8 @@ pub(super) async fn tokenize(call: &Call<'_>, mut body: Body) -> Outcome {
     let number = required(body.parsed("number", |text| Pan::parse(text.as_bytes()))?, "number")?;
     let subject = subject(&mut body)?;
     let expiry = body.parsed("expiry", CardExpiry::parse)?;
-    let (holder, cvv) = (body.text("holder")?, body.text("cvv")?);
+    let holder = body.text("holder")?;
+    let cvv = body.text("cvv")?;
     body.finish()?;
     call.run(
         |stamp| {
@@ -66,7 +67,8 @@ pub(super) async fn reveal(call: &Call<'_>, mut body: Body) -> Outcome {
 }
 
 fn has_form(number: &str, form: Form) -> bool {
-    let (digits, hidden) = (number.bytes().filter(u8::is_ascii_digit).count(), number.matches('*').count());
+    let digits = number.bytes().filter(u8::is_ascii_digit).count();
+    let hidden = number.matches('*').count();
     let is_complete =
         digits + hidden == number.len() && (DIGITS_MIN.into()..=DIGITS_MAX.into()).contains(&number.len());
     is_complete

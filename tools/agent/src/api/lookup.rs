@@ -20,7 +20,8 @@ pub(super) async fn key(agent: &Agent, name: &str, query: &str) -> Outcome {
     };
     let Fetched { key: details, is_confirmed } = agent.fetch_and_compare(&name).await?;
     let key = &details.key;
-    let (public_key, addresses) = (keys::child_key(key, &path)?, keys::addresses(key, &path)?);
+    let public_key = keys::child_key(key, &path)?;
+    let addresses = keys::addresses(key, &path)?;
     // Only an xpub pins the chain code, on which the child keys depend.
     let pin = agent.config.keys.get(&name).and_then(|pins| pins.public_key.as_deref());
     let has_chain_code = is_confirmed || (pin.is_some() && pin == key.xpub());

@@ -103,7 +103,8 @@ fn needs_new_request(reason: Reason) -> bool {
 }
 
 fn finish(intent: &SignedIntent, result: Result<Signed, ClientError>) -> Result<(RequestId, Vec<u8>), Problem> {
-    let (id, reason) = (intent.request_id(), reason(&result));
+    let id = intent.request_id();
+    let reason = reason(&result);
     result.map(|signed| (id, signed.signature)).map_err(|error| {
         let mut problem = Problem::from(error).for_request(id);
         match reason {

@@ -96,7 +96,8 @@ pub(super) async fn run(agent: &Agent, kek: &KeyName, call: KekCall) -> Result<R
 }
 
 async fn send(agent: &Agent, kek: &KeyName, id: RequestId, call: KekCall) -> Result<Value, Problem> {
-    let (client, KekCall { context, operation }) = (&agent.client, call);
+    let client = &agent.client;
+    let KekCall { context, operation } = call;
     let intent = |call| client.sign_intent(RequestParams::wrapping(kek.clone(), context, call).request_id(id));
     match operation {
         Operation::Encrypt { plaintext, version } => {

@@ -34,7 +34,8 @@ fn first(gpg: Command, bytes: &[u8]) -> Result<u64, String> {
 #[test]
 fn only_an_intact_message_for_a_known_key_passes_the_first_pass() {
     let keyring = Keyring::with_secret_key();
-    let (plain, small) = (table(), format!("{VISA}\n"));
+    let plain = table();
+    let small = format!("{VISA}\n");
     let message = keyring.encrypt(&[UNCOMPRESSED], plain.as_bytes());
     keyring.output(&["--quick-add-key", keyring::PRIMARY, "ed25519", "sign", "never"], b"");
     let armored = keyring.encrypt(&["--armor", "--sign"], plain.as_bytes());
@@ -59,7 +60,8 @@ fn only_an_intact_message_for_a_known_key_passes_the_first_pass() {
         }
         let mut changed = message.clone();
         changed[2_000] ^= 1;
-        let (cut, appended) = (&message[..message.len() - 30], [message.as_slice(), &unencrypted].concat());
+        let cut = &message[..message.len() - 30];
+        let appended = [message.as_slice(), &unencrypted].concat();
         for (case, bad) in
             [&changed, cut, &appended, &message.repeat(2), &unprotected, &armored_unencrypted].iter().enumerate()
         {

@@ -10,7 +10,8 @@ const STRIPE_HEADINGS: &str = "description,name,email,id,card.address_city,card.
 fn rows_with(file: &[u8], options: &ColumnOptions) -> Result<Vec<String>, String> {
     read_as(file, options)?;
     let parser = survey(file, options).unwrap().parser;
-    let (mut records, mut all) = (Records::new(file).unwrap(), Vec::new());
+    let mut records = Records::new(file).unwrap();
+    let mut all = Vec::new();
     while let Some(Line { number, text }) = records.next(parser.layout.as_ref()).unwrap() {
         let text = text.as_ref().map(|text| text.as_str());
         let id = parser.card_id(text).unwrap_or("-");

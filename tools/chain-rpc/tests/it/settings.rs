@@ -72,7 +72,8 @@ fn the_cookie_of_a_restarted_node_is_read() {
 #[test]
 fn a_url_file_is_read_as_editors_save_it() {
     let server = Server::start(|request, _| request.answer(|_| result(7)));
-    let (folder, url) = (tempfile::tempdir().unwrap(), server.url());
+    let folder = tempfile::tempdir().unwrap();
+    let url = server.url();
     let utf16 = format!("\u{feff}{url}\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect();
     for content in [url.clone().into_bytes(), format!("\u{feff}{url} \r\n\r\n").into_bytes(), utf16] {
         write(folder.path(), "own.url", 0o600, content);

@@ -76,9 +76,11 @@ pub async fn agreed_view(client: &Client, id: RequestId) -> anyhow::Result<Agree
 /// Requires identical responses from at least as many nodes as the key's signing threshold. For an HSM key, the home
 /// node must respond, because it alone decides.
 fn agree(responses: Vec<NodeResponse>) -> anyhow::Result<AgreedView> {
-    let (mut views, mut unavailable) = (Vec::<PendingInfo>::new(), Vec::new());
+    let mut views = Vec::<PendingInfo>::new();
+    let mut unavailable = Vec::new();
     let mut first_endpoint = None;
-    let (mut last_error, mut finished) = (None::<ClientError>, None);
+    let mut last_error = None::<ClientError>;
+    let mut finished = None;
     for (endpoint, response) in responses {
         match response {
             // No node's text may send control characters to the terminal.
@@ -268,7 +270,9 @@ pub mod tests {
         // done.
         let done = |node: &str| {
             let endpoint = format!("https://{node}");
-            let (reason, code, metadata) = (Reason::NotWaiting, Code::FailedPrecondition, Default::default());
+            let reason = Reason::NotWaiting;
+            let code = Code::FailedPrecondition;
+            let metadata = Default::default();
             let refused = Refused { endpoint: endpoint.clone(), reason, code, metadata, retry_after: None };
             (endpoint, Err(ClientError::Refused(Box::new(refused))))
         };

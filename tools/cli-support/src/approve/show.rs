@@ -74,7 +74,9 @@ async fn all_requests(client: &Client, include_ended: bool) -> anyhow::Result<Ve
         if include_ended { one.once().pending_and_ended().await } else { one.once().pending().await }
     };
     let responses = join_all(nodes.map(fetch)).await;
-    let (mut merged, mut any_responded, mut last_error) = (BTreeMap::new(), false, None);
+    let mut merged = BTreeMap::new();
+    let mut any_responded = false;
+    let mut last_error = None;
     for response in responses {
         match response {
             Ok(pending) => {
@@ -167,13 +169,16 @@ pub fn summary_lines(summary: &str) -> Vec<String> {
             lines.push(format!("  | {line}"));
             continue;
         };
-        let (mut row, mut columns, mut mark) = (String::new(), 0, '>');
+        let mut row = String::new();
+        let mut columns = 0;
+        let mut mark = '>';
         for c in quoted.chars() {
             // Characters from U+1100 (Hangul Jamo) upwards may occupy two terminal columns.
             let width = if c < '\u{1100}' { 1 } else { 2 };
             if columns + width > QUOTED_COLUMNS {
                 lines.push(format!("  |   {mark} {}", std::mem::take(&mut row)));
-                (columns, mark) = (0, '+');
+                columns = 0;
+                mark = '+';
             }
             columns += width;
             row.push(c);

@@ -100,7 +100,8 @@ fn node_for_endpoint(nodes: &[(NodeName, String)], endpoint: &str) -> Option<Nod
 impl LogSource {
     async fn open(client: Client, node: NodeName, out: &Path) -> anyhow::Result<Self> {
         // Opening may hash a whole log, which must not hold up the calls to other nodes.
-        let (out, name) = (out.to_owned(), node.to_string());
+        let out = out.to_owned();
+        let name = node.to_string();
         let export = tokio::task::spawn_blocking(move || LogExport::open(&out, &name)).await??;
         let attachments = crate::witness::fetch(&client).await;
         Ok(Self { client, node, export, attachments })
@@ -124,7 +125,8 @@ fn needs_attention(error: &anyhow::Error) -> bool {
 
 /// Formats one line per node. The exit code shows whether all logs were exported.
 pub fn render(logs: &[ExportResult]) -> CommandOutput {
-    let (mut lines, mut documents) = (Vec::new(), Vec::new());
+    let mut lines = Vec::new();
+    let mut documents = Vec::new();
     let mut exit = Exit::Done;
     for log in logs {
         let node = log.node.as_ref().map(NodeName::as_str);

@@ -41,7 +41,8 @@ impl Pass {
         };
         let fraction = (self.done_bytes.max(1) as f64 / self.total_bytes.max(1) as f64).min(1.0);
         let left_s = (elapsed.as_secs_f64() * (1.0 - fraction) / fraction).ceil().max(1.0) as u64;
-        let (total, left) = (self.total_bytes.div_ceil(MIB), format_duration(left_s.saturating_mul(1_000)));
+        let total = self.total_bytes.div_ceil(MIB);
+        let left = format_duration(left_s.saturating_mul(1_000));
         format!("{label}: {:.0} % of {total} MiB, about {left} left", fraction * 100.0)
     }
 }

@@ -41,7 +41,8 @@ pub fn verify_transcript(
     pins: &PinsArg,
 ) -> anyhow::Result<Report> {
     let pins = pins.read()?;
-    let (progress, files) = (AuditProgress::new(), open_logs(dir)?);
+    let progress = AuditProgress::new();
+    let files = open_logs(dir)?;
     let sources = sources(&files);
     let records = export_records::read(&files)?;
     let audit = Audit::new(load_trusted(bundle)?, None, &progress).map_err(classify)?;
@@ -79,7 +80,8 @@ pub fn verify_transcript(
 
 impl AuditedLogs<'_> {
     pub(super) fn verify(&self, folder: &Folder, mode: Mode) -> anyhow::Result<Report> {
-        let (run, mut logs) = (&folder.run, Vec::new());
+        let run = &folder.run;
+        let mut logs = Vec::new();
         for head in run.closing.iter().flat_map(|closing| &closing.body.checkpoints) {
             // A node whose machine was replaced has several logs.
             for (_, path) in self.sources.iter().filter(|(node, _)| *node == head.node) {
@@ -114,7 +116,9 @@ impl AuditedLogs<'_> {
 
     fn read(&self, path: &Path, evidence: &mut Evidence<'_>) -> anyhow::Result<()> {
         const CHANGED: &str = "it has changed since it was audited";
-        let (mut file, mut entry, mut length) = (BufReader::new(File::open(path)?), Vec::new(), [0; 4]);
+        let mut file = BufReader::new(File::open(path)?);
+        let mut entry = Vec::new();
+        let mut length = [0; 4];
         while !file.fill_buf()?.is_empty() {
             file.read_exact(&mut length)?;
             let length = u32::from_be_bytes(length) as usize;
@@ -123,7 +127,8 @@ impl AuditedLogs<'_> {
             file.read_exact(&mut entry)?;
             evidence.add(&entry);
         }
-        let (size, root) = (evidence.tree().size(), evidence.tree().root());
+        let size = evidence.tree().size();
+        let root = evidence.tree().root();
         ensure!(
             self.scanned.root_at(path, size)? == Some(root) && self.scanned.root_at(path, size + 1)?.is_none(),
             CHANGED

@@ -84,9 +84,11 @@ impl Verify {
     }
 
     fn run_with(&self, out: Printer, progress: &AuditProgress) -> anyhow::Result<CommandOutput> {
-        let (root, witness_check) = (self.root.as_deref().map(parse_root).transpose()?, self.witness.prepare()?);
+        let root = self.root.as_deref().map(parse_root).transpose()?;
+        let witness_check = self.witness.prepare()?;
         let pins = self.pins.read()?;
-        let (trusted, files) = (load_trusted(&self.bundle)?, open_logs(&self.dir)?);
+        let trusted = load_trusted(&self.bundle)?;
+        let files = open_logs(&self.dir)?;
         let directories: Vec<_> = files.iter().filter_map(|log| log.path.parent()).map(Path::to_owned).collect();
         let folders = self.transcripts.iter().map(|dir| Folder::read(dir)).collect::<anyhow::Result<Vec<_>>>()?;
         let sources = transcript::sources(&files);

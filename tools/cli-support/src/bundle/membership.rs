@@ -27,7 +27,8 @@ pub fn edit_files(
         version: toml::Spanned<u64>,
     }
     let mut take = |name| String::from_utf8(files.remove(name).unwrap_or_default());
-    let (roster, mut header) = (take(ROSTER)?, take(HEADER)?);
+    let roster = take(ROSTER)?;
+    let mut header = take(HEADER)?;
     header.replace_range(toml::from_str::<Header>(&header)?.version.span(), &version.to_string());
     files.insert(ROSTER.into(), with_nodes_and_voting(&roster, nodes, voting, keys_lost)?.into());
     files.insert(HEADER.into(), header.into());

@@ -11,7 +11,8 @@ const V_OFFSET: u8 = 27;
 
 /// Verifies the signature that ends the signed transaction, and returns the signer's address.
 pub(super) fn verify(raw_data: &[u8], signed: &Signed, produced: &ProducedSignature<'_>) -> anyhow::Result<String> {
-    let (id, key) = (Digest::of(raw_data), produced.chain_public_key());
+    let id = Digest::of(raw_data);
+    let key = produced.chain_public_key();
     let [signature @ .., v] = signed.tron_signature().context("the node's answer is not a Tron transaction")?;
     ensure!(
         signed.signed_bytes == id.0 && signed.final_transaction.ends_with(&[&signature[..], &[v]].concat()),
@@ -36,7 +37,8 @@ mod tests {
 
     /// A response that is consistent in itself.
     fn signed(seed: u8, raw_data: &[u8]) -> Signed {
-        let (id, secret) = (Digest::of(raw_data).0, SecretKey::from_byte_array([seed; 32]).unwrap());
+        let id = Digest::of(raw_data).0;
+        let secret = SecretKey::from_byte_array([seed; 32]).unwrap();
         let (recovery, signature) =
             SECP256K1.sign_ecdsa_recoverable(Message::from_digest(id), &secret).serialize_compact();
         let recovery_id = u8::try_from(i32::from(recovery)).unwrap();

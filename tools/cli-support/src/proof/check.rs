@@ -132,7 +132,8 @@ impl CheckProof {
                 request.request_id
             );
         }
-        let (has_given_signature, has_given_key) = (!self.signature.is_empty(), !self.public_key.is_empty());
+        let has_given_signature = !self.signature.is_empty();
+        let has_given_key = !self.public_key.is_empty();
         Ok(Checked { proof, verified, intent, content, witnessed, has_given_signature, has_given_key })
     }
 

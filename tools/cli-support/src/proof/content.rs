@@ -20,7 +20,8 @@ pub struct SignedContent {
 
 /// Fails unless every signature covers the intent's content, which must be attached.
 pub fn check(intent: &Intent, request: &SignedRequest) -> anyhow::Result<SignedContent> {
-    let (kind, signatures) = (intent.payload_kind()?, &request.signatures);
+    let kind = intent.payload_kind()?;
+    let signatures = &request.signatures;
     if let PayloadKind::Wallet(format) = kind {
         ensure!(signatures.iter().all(|logged| logged.path.steps().starts_with(intent.path.steps())), MISMATCH);
         let produced: Vec<_> = signatures.iter().map(produced).collect();
@@ -55,7 +56,8 @@ fn produced(logged: &LoggedSignature) -> ProducedSignature<'_> {
 
 /// The recovery ID of a secp256k1 ECDSA signature, which the log omits.
 fn recovery_id(logged: &LoggedSignature) -> Option<u8> {
-    let (digest, key) = (logged.to_sign.as_slice().try_into().ok()?, produced(logged).chain_public_key());
+    let digest = logged.to_sign.as_slice().try_into().ok()?;
+    let key = produced(logged).chain_public_key();
     [0, 1].into_iter().find(|id| recover(digest, &logged.signature, *id).is_ok_and(|signer| signer == key))
 }
 

@@ -169,7 +169,8 @@ impl ProofFiles {
         }
         disk::create(&self.path, proof.to_string(), Mode::Secret)?;
 
-        let (file, node) = (self.path.display().to_string(), request.origin.node.as_str());
+        let file = self.path.display().to_string();
+        let node = request.origin.node.as_str();
         let intent_file = intent_file.map(|path| path.display().to_string());
         let cosignatures = proof.checkpoint.cosignature_count();
         let lines = headline.into_iter().chain([

@@ -95,7 +95,9 @@ pub(super) fn for_each(check: &WitnessCheck, log: &VerifiedLog, mut visit: impl 
     let claim = |path: &Path, note: &SignedNote, source| {
         let origin = public_origin(note)?;
         let checkpoint = note.verify(&VerifierKey::for_log(&origin.to_string(), &log.identity))?;
-        let (size, root, witnessed) = (checkpoint.size, checkpoint.root, check.policy.check(note)?);
+        let size = checkpoint.size;
+        let root = checkpoint.root;
+        let witnessed = check.policy.check(note)?;
         anyhow::Ok(Item::Claim(Box::new(Claim { path: path.to_owned(), origin, size, root, witnessed, source })))
     };
     let mut emit = |path: &Path, item: anyhow::Result<Item>| {

@@ -46,7 +46,10 @@ pub async fn fetch(client: &Client) -> anyhow::Result<Vec<Attachment>> {
 pub async fn origins(client: &Client) -> CommandOutput {
     let nodes = client.endpoints().enumerate().filter_map(|(i, endpoint)| Some((endpoint, client.pinned(i)?)));
     let responses = join_all(nodes.map(async |(endpoint, node)| (endpoint, log_key(&node).await))).await;
-    let (mut lines, mut logs, mut exit, mut seen) = (Vec::new(), Vec::new(), Exit::Done, Vec::new());
+    let mut lines = Vec::new();
+    let mut logs = Vec::new();
+    let mut exit = Exit::Done;
+    let mut seen = Vec::new();
     for (endpoint, response) in responses {
         match response {
             // Replicas of one node have several endpoints.

@@ -79,7 +79,8 @@ pub(super) fn log<'a>(check: &WitnessCheck, log: &'a VerifiedLog) -> anyhow::Res
     let listed = check.policy.logs().iter().find(|key| *key.public_key() == log.identity);
     let listed = listed.and_then(|key| PublicOrigin::parse(key.name()));
     let mut judge = Judge { check, log, listed, scan: Scan::default() };
-    let (mut query, mut expected) = (Query { sizes: BTreeSet::new(), tail_from: None, since: check.since() }, 0);
+    let mut query = Query { sizes: BTreeSet::new(), tail_from: None, since: check.since() };
+    let mut expected = 0;
     evidence::for_each(check, log, |item| match item {
         Item::Claim(claim) => {
             query.sizes.insert(claim.size);
@@ -90,7 +91,8 @@ pub(super) fn log<'a>(check: &WitnessCheck, log: &'a VerifiedLog) -> anyhow::Res
     })?;
     judge.scan = scan::run(log, &query)?;
 
-    let (findings, origins) = (Vec::new(), BTreeMap::new());
+    let findings = Vec::new();
+    let origins = BTreeMap::new();
     let mut verdict =
         Verdict { log, findings, witnessed: None, origins, supplied: 0, timestamps: 0, last_timestamp: None };
     let mut about_files = BTreeSet::new();
@@ -128,7 +130,9 @@ impl Judge<'_> {
 
     /// Compares a checkpoint with the log, and adds it to the verdict.
     fn compare(&self, claim: Claim, verdict: &mut Verdict<'_>) -> Result<(), String> {
-        let (size, cause, path) = (claim.size, self.cause(&claim.origin), claim.path.display());
+        let size = claim.size;
+        let cause = self.cause(&claim.origin);
+        let path = claim.path.display();
         let matches = self.scan.roots.get(&size) == Some(&claim.root);
         if !matches && !self.is_discarded(&claim) {
             let names: Vec<_> = claim.witnessed.cosignatures.iter().map(|one| one.witness.as_str()).collect();

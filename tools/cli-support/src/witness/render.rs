@@ -39,7 +39,8 @@ pub(super) fn verdicts(verdicts: &[Verdict<'_>], absent: &[&str]) -> CommandOutp
 }
 
 fn lines(verdict: &Verdict<'_>) -> Vec<String> {
-    let (node, total) = (name(verdict.log), verdict.log.size);
+    let node = name(verdict.log);
+    let total = verdict.log.size;
     let mut lines = vec![match &verdict.witnessed {
         Some(WitnessedPrefix { size, as_of, cosignatures }) => {
             let names: Vec<_> = cosignatures.iter().map(|one| one.witness.as_str()).collect();
@@ -57,7 +58,8 @@ fn lines(verdict: &Verdict<'_>) -> Vec<String> {
         lines.push(field("supplied", format!("{} checkpoint(s) match the log", verdict.supplied)));
     }
     if let Some((size, time)) = verdict.last_timestamp {
-        let (count, time) = (verdict.timestamps, utc(time));
+        let count = verdict.timestamps;
+        let time = utc(time);
         lines.push(field("time stamps", format!("{count} match the log; the last states {time} for {size} entries")));
         lines.push(field("", "their signatures were NOT checked; use `openssl ts -verify`"));
     }
@@ -65,7 +67,8 @@ fn lines(verdict: &Verdict<'_>) -> Vec<String> {
 }
 
 fn to_json(verdict: &Verdict<'_>) -> Value {
-    let (log, witnessed) = (verdict.log, verdict.witnessed.as_ref());
+    let log = verdict.log;
+    let witnessed = verdict.witnessed.as_ref();
     let cosignatures = witnessed.into_iter().flat_map(|prefix| &prefix.cosignatures);
     let cosignatures: Vec<_> = cosignatures.map(|one| json!({ "witness": one.witness, "time": utc(one.at) })).collect();
     let origins = verdict.origins.iter().map(|(origin, used)| {

@@ -38,7 +38,9 @@ pub(super) fn run(log: &VerifiedLog, query: &Query) -> anyhow::Result<Scan> {
     let path = log.dir.join(ENTRIES_FILE);
     let unreadable = || format!("cannot read {}", path.display());
     let mut file = BufReader::with_capacity(BUFFER_BYTES, File::open(&path).with_context(unreadable)?);
-    let (mut scan, mut frontier, mut entry) = (Scan::default(), Frontier::new(), Vec::new());
+    let mut scan = Scan::default();
+    let mut frontier = Frontier::new();
+    let mut entry = Vec::new();
     let restores: BTreeMap<_, _> = log.restores.iter().map(|restore| (restore.entry_index, *restore)).collect();
     for index in 0..log.size {
         if query.sizes.contains(&index) {

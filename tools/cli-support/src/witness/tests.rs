@@ -31,7 +31,8 @@ fn witness() -> (SigningKey, VerifierKey) {
 /// A history is a string with one letter for each entry. Capital letters are today's entries, and others yesterday's.
 fn entries(history: &str) -> Vec<Vec<u8>> {
     let entry = |letter: char| {
-        let (node, key) = (NodeName::parse("n").unwrap(), KeyName::parse(&format!("k{}", u32::from(letter))).unwrap());
+        let node = NodeName::parse("n").unwrap();
+        let key = KeyName::parse(&format!("k{}", u32::from(letter))).unwrap();
         let body = EventBody::BanLifted { key, peer: node.clone() };
         let time = if letter.is_uppercase() { NOW } else { YESTERDAY };
         Event { node, incarnation: Incarnation(1), time, body }.to_entry()
@@ -55,7 +56,8 @@ fn restored_origin() -> String {
 fn cosigned(origin: &str, history: &str, at: UnixMillis) -> EvidenceFile {
     let text = format!("{origin}\n{}\n{}\n", history.len(), STANDARD.encode(root(history).0));
     let log = VerifierKey::for_log(origin, &identity().verifying_key());
-    let ((secret, key), seconds) = (witness(), at.0 / 1_000);
+    let (secret, key) = witness();
+    let seconds = at.0 / 1_000;
     let signature = secret.sign(format!("cosignature/v1\ntime {seconds}\n{text}").as_bytes());
     let cosignature = key.signature_line(&[seconds.to_be_bytes().as_slice(), &signature].concat());
     files::cosigned(&format!("{text}\n{}{cosignature}", log.signature_line(&identity().sign(text.as_bytes())))).unwrap()
@@ -121,7 +123,8 @@ fn an_honest_export_passes_although_its_newest_entries_are_not_yet_witnessed() {
 
 #[test]
 fn every_way_to_present_a_rewritten_history_is_reported() {
-    let (origin, other_domain) = (&first_origin(), &format!("other.example/{}", first_origin()));
+    let origin = &first_origin();
+    let other_domain = &format!("other.example/{}", first_origin());
     for (history, evidence, expected) in [
         ("abxy", vec![cosigned(origin, "abcd", NOW)], "cosigned by w, but the log has other entries"),
         ("ab", vec![cosigned(origin, "abcd", NOW)], "the log has only 2 entries"),
@@ -158,7 +161,8 @@ fn the_auditors_own_checkpoint_reveals_a_fork_after_the_accepted_time() {
 
 #[test]
 fn a_restore_excuses_only_what_it_discarded_and_only_if_the_auditor_lists_its_origin() {
-    let (before, after) = (&first_origin(), &restored_origin());
+    let before = &first_origin();
+    let after = &restored_origin();
     let with = |file| [file, cosigned(after, "abry", NOW)];
     Audit::new("abry", after, &with(cosigned(before, "abcdef", YESTERDAY))).passes(4);
     Audit::new("abry", after, &with(cosigned(before, "ab", YESTERDAY))).passes(4);

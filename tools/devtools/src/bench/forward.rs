@@ -48,7 +48,9 @@ pub async fn measure(client: &Client) -> anyhow::Result<CommandOutput> {
     let token = client.tokenize(&client.sign_intent(params)?, &card).await?.token;
     let amount = Currency::parse("EUR").and_then(|euro| CardAmount::new(100, euro)).context("invalid amount")?;
     let charge = |route: &str| anyhow::Ok(Forward::new(domain.clone(), token.clone(), route.parse()?).amount(amount));
-    let (free, limited, key) = (charge("pay")?, charge("pay-limited")?, KeyName::parse("fast")?);
+    let free = charge("pay")?;
+    let limited = charge("pay-limited")?;
+    let key = KeyName::parse("fast")?;
 
     let mut runs = Vec::new();
     for _ in 0..RUNS {
@@ -88,9 +90,11 @@ async fn sign(client: &Client, key: &KeyName) -> Measurement {
 
 /// Keeps `callers` forwards in progress. They start evenly over one slow response, as independent customers would.
 async fn forward(client: &Client, charge: &Forward, callers: u32, time: Duration) -> Measurement {
-    let (charge, load) = (charge.clone(), Load { workers: callers as usize, time, calls: None });
+    let charge = charge.clone();
+    let load = Load { workers: callers as usize, time, calls: None };
     run(client, load, move |client: Client, number| {
-        let (charge, position) = (charge.clone(), u32::try_from(number).ok().filter(|number| *number < callers));
+        let charge = charge.clone();
+        let position = u32::try_from(number).ok().filter(|number| *number < callers);
         async move {
             if let Some(position) = position {
                 tokio::time::sleep(SLOW_RESPONSE * position / callers).await;

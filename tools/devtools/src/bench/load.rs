@@ -40,11 +40,14 @@ where
     F: Fn(Client, u64) -> Answer + Send + Sync + 'static,
     Answer: Future<Output = Result<(), ClientError>> + Send,
 {
-    let (call, numbers) = (Arc::new(call), Arc::new(AtomicU64::new(0)));
+    let call = Arc::new(call);
+    let numbers = Arc::new(AtomicU64::new(0));
     let start_time = Instant::now();
     let mut workers = JoinSet::new();
     for worker in 0..load.workers {
-        let (client, call, numbers) = (client.rotated(worker), Arc::clone(&call), Arc::clone(&numbers));
+        let client = client.rotated(worker);
+        let call = Arc::clone(&call);
+        let numbers = Arc::clone(&numbers);
         workers.spawn(async move {
             let mut outcome = Measurement::default();
             while start_time.elapsed() < load.time {

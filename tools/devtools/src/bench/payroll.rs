@@ -21,7 +21,8 @@ fn transfer(index: u32) -> String {
     let account = u128::from(90_000_000 + index) * 10_000_000_000 + u128::from(index);
     // ISO 13616: the country's letters, DE as 13 14, and two zeros follow the account.
     let check = 98 - (account * 1_000_000 + 131_400) % 97;
-    let (euros, cents) = (2_000 + index / 100, index % 100);
+    let euros = 2_000 + index / 100;
+    let cents = index % 100;
     format!(
         r#"    <CdtTrfTxInf>
       <PmtId><EndToEndId>SALARY-{index}</EndToEndId></PmtId>

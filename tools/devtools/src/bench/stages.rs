@@ -76,7 +76,8 @@ mod tests {
     #[test]
     fn stages_are_listed_in_order_with_deltas_since_the_earlier_sample() {
         let ms = Duration::from_millis;
-        let (mut before, mut after) = (Stages::default(), Stages::default());
+        let mut before = Stages::default();
+        let mut after = Stages::default();
         before.add("vote".into(), 2, ms(10));
         before.add("record".into(), 1, ms(1));
         // Two nodes.

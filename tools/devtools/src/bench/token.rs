@@ -48,10 +48,12 @@ impl Token {
         let start = start_index()?;
         let domain = Arc::new(self.domain.clone());
         let collected = Arc::new(Mutex::new(Vec::new()));
-        let (worker_domain, tokens) = (Arc::clone(&domain), Arc::clone(&collected));
+        let worker_domain = Arc::clone(&domain);
+        let tokens = Arc::clone(&collected);
         let (baseline, tokenizing) =
             measure_with_baseline(client, Load::new(self.seconds, self.concurrency), move |c: Client, number| {
-                let (domain, tokens) = (Arc::clone(&worker_domain), Arc::clone(&tokens));
+                let domain = Arc::clone(&worker_domain);
+                let tokens = Arc::clone(&tokens);
                 async move {
                     let card = BoundCard::with_random_salt(synthetic_pan(start.wrapping_add(number)), None)?;
                     let call = Call::Tokenize { card: card.commitment() };
@@ -95,12 +97,15 @@ impl Token {
     }
 
     async fn run_streams(self, client: &Client) -> anyhow::Result<CommandOutput> {
-        let (mut next_card_index, duration) = (start_index()?, Duration::from_secs(self.seconds));
+        let mut next_card_index = start_index()?;
+        let duration = Duration::from_secs(self.seconds);
         let progress = Progress::start("measuring", Some(duration));
         let call = Call::TokenizeMany { rows_max: 10_000_000, import: None };
         let mut stream =
             client.tokenize_many(&client.sign_intent(RequestParams::tokens(self.domain.clone(), "", call))?).await?;
-        let (start_time, mut tokens, mut in_flight): (_, Vec<TokenText>, _) = (Instant::now(), Vec::new(), 0);
+        let start_time = Instant::now();
+        let mut tokens: Vec<TokenText> = Vec::new();
+        let mut in_flight = 0;
         let mut refused = 0_u64;
         loop {
             let time_is_up = start_time.elapsed() >= duration;
@@ -155,7 +160,9 @@ async fn measure_reveals(
     let call = Call::RevealMany { rows_max, form: Form::Full };
     let mut stream =
         client.reveal_many(&client.sign_intent(RequestParams::tokens(domain.clone(), purpose, call))?).await?;
-    let (start_time, mut count, mut in_flight) = (Instant::now(), 0_u64, 0);
+    let start_time = Instant::now();
+    let mut count = 0_u64;
+    let mut in_flight = 0;
     let mut chunks = tokens.chunks(MESSAGE_ROWS_MAX);
     loop {
         if in_flight < IN_FLIGHT_MAX

@@ -28,7 +28,8 @@ impl Wrap {
     pub async fn run(self, client: &Client) -> anyhow::Result<CommandOutput> {
         let kek = client.kek(&self.kek).await?.name;
         let context = EncryptionContext::from_pairs([("app".to_owned(), "demo".to_owned())])?;
-        let (target, bytes) = (Arc::new((kek, context)), self.bytes);
+        let target = Arc::new((kek, context));
+        let bytes = self.bytes;
         let (baseline, wrapping) =
             measure_with_baseline(client, Load::new(self.seconds, self.concurrency), move |c: Client, number| {
                 let target = Arc::clone(&target);

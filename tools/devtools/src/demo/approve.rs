@@ -21,7 +21,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Sends a 2500 USDC transfer that needs two approvals, which come from alice and bob. The approval by carol is
 /// refused, because she operates the client. A 2600 USDC transfer is then rejected.
 pub async fn run(tour: &Tour) -> StepReport {
-    let (client, hot) = (tour.client()?, tour.hot_key()?);
+    let client = tour.client()?;
+    let hot = tour.hot_key()?;
     let params = |nonce, usdc_amount| -> anyhow::Result<RequestParams> {
         let payload = sign::usdc_transfer(nonce, usdc_amount)?;
         Ok(RequestParams::sign_evm(hot.name.clone(), "eip155:1", payload).valid_for(VALID_MS).note("demo"))

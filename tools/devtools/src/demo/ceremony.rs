@@ -42,7 +42,8 @@ pub async fn run(tour: &Tour) -> StepReport {
 
 /// Signs a transfer with the imported key, and recovers the wallet's old address from the signature.
 pub async fn pay_from_old_address(tour: &Tour) -> StepReport {
-    let (client, name) = (tour.client()?, KeyName::parse(KEY)?);
+    let client = tour.client()?;
+    let name = KeyName::parse(KEY)?;
     ensure!(client.key_details(&name).await?.imported, "the key is not shown as imported");
     let params = RequestParams::sign_evm(name, "eip155:1", usdc_transfer(0, 250)?);
     let intent = client.sign_intent(params.path(DerivationPath::parse(OLD_PATH)?))?;

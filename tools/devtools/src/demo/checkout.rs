@@ -87,7 +87,9 @@ const TEMPLATE: &str = r#"{
 /// Adds the clients `shop` and `collector`, their rules, a route and its processor to a new cluster, before its first
 /// bundle is signed.
 pub fn prepare(dir: &Path, addresses: &[String], processor: &TestProcessor) -> anyhow::Result<()> {
-    let (policy, node, port) = (dir.join("policy"), dir.join(HOME_NODE), processor.port);
+    let policy = dir.join("policy");
+    let node = dir.join(HOME_NODE);
+    let port = processor.port;
     let authority = Authority::open(dir)?;
     for id in ["shop", "collector"] {
         let (intent_key, spki_sha256) = create_client(&dir.join(id), id, &authority, addresses)?;
@@ -141,7 +143,8 @@ pub async fn run(tour: &Tour) -> StepReport {
     shop.record(format!("{revealed:?}"));
     lines.push(format!("the shop asks for the card number: DENIED {}", refusal(revealed, Reason::PolicyDenied)?));
     ensure!(!search::contains_text(&shop.messages, CARD), "the card number is in the shop's messages");
-    let (bytes, files) = (shop.messages.len(), search::files(&tour.dir)?);
+    let bytes = shop.messages.len();
+    let files = search::files(&tour.dir)?;
     lines.push(format!(
         "{bytes} bytes that the shop sent and received, and {files} files, searched for the number: 0 hits"
     ));
@@ -187,7 +190,8 @@ async fn create_domain(operator: &Client) -> anyhow::Result<()> {
 
 /// Runs the collector, and submits the card as its form does. The shop gets what the form would pass to its page.
 async fn collect(program: &Path, dir: &Path, shop: &mut Shop) -> anyhow::Result<CardToken> {
-    let (address, log) = (format!("127.0.0.1:{}", find_free_port()?), dir.join(COLLECTOR_LOG));
+    let address = format!("127.0.0.1:{}", find_free_port()?);
+    let log = dir.join(COLLECTOR_LOG);
     let mut collector = start_collector(program, dir, &address)?;
     let mut stream = loop {
         if let Ok(stream) = TcpStream::connect(&address).await {
@@ -197,7 +201,8 @@ async fn collect(program: &Path, dir: &Path, shop: &mut Shop) -> anyhow::Result<
         tokio::time::sleep(POLL_INTERVAL).await;
     };
     let ticket = Ticket::new(&format!("http://{address}/shops/demo"), KeyName::parse(DOMAIN)?, CUSTOMER.parse()?)?;
-    let (ticket, nonce) = (ticket.sign(shop.client.profile())?, hex::encode(rand::random::<[u8; 16]>()));
+    let ticket = ticket.sign(shop.client.profile())?;
+    let nonce = hex::encode(rand::random::<[u8; 16]>());
     let card = json!({ "ticket": ticket, "nonce": nonce, "number": CARD, "expiry": "2040-12", "cvv": CVV }).to_string();
     let request = format!(
         "POST /shops/demo/cards HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\
@@ -218,12 +223,10 @@ async fn collect(program: &Path, dir: &Path, shop: &mut Shop) -> anyhow::Result<
 /// The collector is killed when the result is dropped.
 fn start_collector(program: &Path, dir: &Path, address: &str) -> anyhow::Result<Child> {
     let key = signing_key(&dir.join("shop").join(profile::INTENT_KEY))?.verifying_key();
-    let (config, text) = (
-        dir.join("collector/collect.toml"),
-        format!(
-            "listen = \"{address}\"\nurl = \"http://{address}\"\nprofile = \"profile.toml\"\n\n[[shop]]\n\
+    let config = dir.join("collector/collect.toml");
+    let text = format!(
+        "listen = \"{address}\"\nurl = \"http://{address}\"\nprofile = \"profile.toml\"\n\n[[shop]]\n\
              name = \"demo\"\nkeys = [\"{key}\"]\ndomains = [\"{DOMAIN}\"]\norigins = [\"https://shop.example\"]\n"
-        ),
     );
     files::write(&config, &text, Mode::Public)?;
     let mut command = Command::new(program);

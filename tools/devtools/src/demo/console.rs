@@ -29,7 +29,8 @@ pub async fn leave_pending(tour: &Tour) -> StepReport {
     decide(client, intent.request_id(), &approve::approver_key(tour, "bob"), Verdict::Approve).await?;
     let console_url = first_url(&tour.dir).context("node-1 has no console")?;
     let host = console_url.trim_start_matches("http://");
-    let (mut stream, mut response) = (TcpStream::connect(host).await?, String::new());
+    let mut stream = TcpStream::connect(host).await?;
+    let mut response = String::new();
     stream.write_all(format!("GET / HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n\r\n").as_bytes()).await?;
     stream.read_to_string(&mut response).await?;
     ensure!(response.starts_with("HTTP/1.1 200"), "the console answers {:?}", response.lines().next());

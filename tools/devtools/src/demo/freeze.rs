@@ -8,7 +8,8 @@ use tally_domain::{Reason, Scope};
 
 /// Freezes a key at one node and checks that another refuses to sign. Then unfreezes it by majority and signs again.
 pub async fn run(tour: &Tour) -> StepReport {
-    let (client, hot) = (tour.client()?, tour.hot_key()?);
+    let client = tour.client()?;
+    let hot = tour.hot_key()?;
     let scope = Scope::Key(hot.name.clone());
     let second_node = client.pinned(1).context("there is no second node")?;
     let frozen = second_node.freeze(&client.sign_intent(RequestParams::freeze(&scope)?.note("demo"))?).await?;

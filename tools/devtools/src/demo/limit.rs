@@ -24,7 +24,8 @@ const TRIES_MAX: usize = 20;
 
 /// Sends concurrent requests through all leaders. The signed ones must add up to exactly the limit.
 pub async fn run(tour: &Tour) -> StepReport {
-    let (client, hot) = (tour.client()?, tour.hot_key()?);
+    let client = tour.client()?;
+    let hot = tour.hot_key()?;
     let mut callers = JoinSet::new();
     for number in 0..TRANSFER_COUNT {
         let payload = sign::usdc_transfer_to(SECOND_VENDOR, 100 + number, TRANSFER_AMOUNT.into())?;
@@ -32,7 +33,8 @@ pub async fn run(tour: &Tour) -> StepReport {
         let params = RequestParams::sign_evm(hot.name.clone(), "eip155:1", payload);
         callers.spawn(async move { sign_or_hit_limit(&leader, params).await });
     }
-    let (mut signed, mut refused) = (0, BTreeMap::<String, u64>::new());
+    let mut signed = 0;
+    let mut refused = BTreeMap::<String, u64>::new();
     for outcome in callers.join_all().await {
         match outcome? {
             None => signed += TRANSFER_AMOUNT,

@@ -11,7 +11,8 @@ use tally_domain::Reason;
 /// Exports and verifies the logs, then corrupts a copy and checks that verification detects it.
 pub async fn run(tour: &Tour) -> StepReport {
     let client = tour.client()?;
-    let (intact_dir, corrupted_dir) = (tour.dir.join("logs"), tour.dir.join("logs-damaged"));
+    let intact_dir = tour.dir.join("logs");
+    let corrupted_dir = tour.dir.join("logs-damaged");
     audit::export::export(client, &intact_dir).await?;
     let first = tour.dir.join("policy.bundle");
     let mut lines = audit::verify(&intact_dir, &first, |outcome| {
@@ -53,7 +54,8 @@ fn copy_with_flipped_bit(from: &Path, to: &Path) -> anyhow::Result<()> {
     let mut dirs: Vec<_> = std::fs::read_dir(from)?.flatten().map(|entry| entry.file_name()).collect();
     dirs.sort();
     for (index, name) in dirs.iter().enumerate() {
-        let (from, to) = (from.join(name), to.join(name));
+        let from = from.join(name);
+        let to = to.join(name);
         std::fs::create_dir_all(&to)?;
         std::fs::copy(from.join(CHECKPOINT_FILE), to.join(CHECKPOINT_FILE))?;
         let mut entries = std::fs::read(from.join(ENTRIES_FILE))?;

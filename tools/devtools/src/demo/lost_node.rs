@@ -34,14 +34,17 @@ const SWITCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// Simulates the loss of node-1, then recovers everything that it held.
 pub async fn replace_node(dir: &Path, tallyd: Option<&Path>) -> StepReport {
     Init { dir: dir.into(), nodes: SIGNERS, witnesses: 0, base_port: 0, tallyd: tallyd.map(Into::into) }.create()?;
-    let (mut cluster, client) = (Cluster::open(dir, tallyd)?, profile::client(&dir.join(profile::DEFAULT))?);
+    let mut cluster = Cluster::open(dir, tallyd)?;
+    let client = profile::client(&dir.join(profile::DEFAULT))?;
     cluster.start_all()?;
     cluster.wait_ready(&client).await?;
-    let (node_1_client, name) = (client.only(0).context("there is no node")?, NodeName::parse("node-1")?);
+    let node_1_client = client.only(0).context("there is no node")?;
+    let name = NodeName::parse("node-1")?;
     let (domain, ..) = token::create_domain(&node_1_client).await?;
     let card = token::tokenize(&node_1_client, &domain).await?;
     let (hot, key_line) = create_threshold_key(&client, "hot", Scheme::EcdsaSecp256k1, Purpose::Transaction).await?;
-    let (tallyd, recover) = (cluster.tallyd().to_owned(), programs::find("tally-recover", "", None)?);
+    let tallyd = cluster.tallyd().to_owned();
+    let recover = programs::find("tally-recover", "", None)?;
     wait_for_backups(&node_1_client, &domain).await?;
     let lines =
         RefCell::new(vec![key_line, format!("a card is tokenized at node-1, and backed up: {}", card.as_str())]);

@@ -67,7 +67,8 @@ pub async fn two_down(tour: &mut Tour) -> StepReport {
 
 /// Temporarily removes an HSM's files. Calls that need the HSM fail immediately with the reason, and others still work.
 pub async fn hsm_outage(tour: &mut Tour) -> StepReport {
-    let (hsm_dir, moved_dir) = (tour.dir.join("node-1/tokens"), tour.dir.join("node-1/tokens.away"));
+    let hsm_dir = tour.dir.join("node-1/tokens");
+    let moved_dir = tour.dir.join("node-1/tokens.away");
     let client = tour.client()?.clone();
     let issuer = Issuer::of(&client).await?;
     std::fs::rename(&hsm_dir, &moved_dir).context("cannot remove the HSM's files")?;

@@ -51,7 +51,9 @@ impl Postgres {
     /// Initializes a server and starts it.
     pub async fn start() -> anyhow::Result<Self> {
         let dir = tempfile::Builder::new().prefix("tally-postgres-").tempdir().context("cannot create a directory")?;
-        let (data, file, mut password) = (dir.path().join("data"), dir.path().join("password"), [0; 16]);
+        let data = dir.path().join("data");
+        let file = dir.path().join("password");
+        let mut password = [0; 16];
         getrandom::fill(&mut password).ok().context("cannot get random bytes from the operating system")?;
         let password = hex::encode(password);
         tally_cli_support::disk::create(&file, &password, tally_cli_support::disk::Mode::Secret)?;

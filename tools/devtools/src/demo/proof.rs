@@ -9,7 +9,8 @@ use tally_client::Exit;
 /// Verifies the proof of the first transfer, and checks that a changed copy is refused.
 pub async fn run(tour: &Tour) -> StepReport {
     let id = tour.transfer.as_ref().context("no transfer was signed")?.intent.request_id();
-    let (intact, changed) = (tour.dir.join("transfer.tlog-proof"), tour.dir.join("changed.tlog-proof"));
+    let intact = tour.dir.join("transfer.tlog-proof");
+    let changed = tour.dir.join("changed.tlog-proof");
     let check = |file: &Path| CheckProof::new(file.into(), tour.dir.join("policy.bundle")).run();
     ProofFiles::prepare(intact.clone(), ProofWait::default(), Some(id))?.save(tour.client()?, id).await?;
     let output = check(&intact)?;

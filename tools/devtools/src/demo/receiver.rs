@@ -46,7 +46,8 @@ impl Receiver {
         let (sender, events) = mpsc::channel(QUEUE_CAPACITY);
         let listening = tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
-                let (webhook, sender) = (webhook.clone(), sender.clone());
+                let webhook = webhook.clone();
+                let sender = sender.clone();
                 let service = service_fn(move |request| handle_request(webhook.clone(), sender.clone(), request));
                 tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(socket), service));
             }

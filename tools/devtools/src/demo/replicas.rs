@@ -57,10 +57,8 @@ impl Replicas {
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(log);
-        let (this, deadline) = (
-            Self { first_replica: first_replica.spawn().context("cannot run tallyd")?, _server: server },
-            Instant::now() + OWNER_TIMEOUT,
-        );
+        let this = Self { first_replica: first_replica.spawn().context("cannot run tallyd")?, _server: server };
+        let deadline = Instant::now() + OWNER_TIMEOUT;
         while !std::fs::read_to_string(dir.join(NODE_LOG))?.contains(OWNER_LOG_LINE) {
             ensure!(Instant::now() < deadline, "the first replica of node-1 does not become the owner");
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -72,15 +70,16 @@ impl Replicas {
     pub async fn kill_owner(&mut self, client: &Client) -> StepReport {
         let node = client.only(0).context("there is no node")?.once();
         let owner = async || anyhow::Ok(node.node().await?.replicas.context("node-1 has no replicas")?.owner);
-        let (old_owner, intent) =
-            (owner().await?, node.seal(RequestParams::sign_message(KeyName::parse("fast")?, b"taken over".to_vec()))?);
+        let old_owner = owner().await?;
+        let intent = node.seal(RequestParams::sign_message(KeyName::parse("fast")?, b"taken over".to_vec()))?;
         self.first_replica.kill().context("cannot kill the owner")?;
         let start_time = Instant::now();
         while let Err(error) = node.sign(&intent).await {
             ensure!(start_time.elapsed() < OWNER_TIMEOUT, "no replica of node-1 takes over: {error}");
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        let (seconds, new_owner) = (start_time.elapsed().as_secs_f64(), owner().await?);
+        let seconds = start_time.elapsed().as_secs_f64();
+        let new_owner = owner().await?;
         ensure!(new_owner != old_owner, "the replica that was killed is still the owner");
         for other in (1..client.endpoints().count()).filter_map(|i| client.only(i)) {
             ensure!(other.node().await?.peers.iter().all(|peer| !peer.fenced), "a node is fenced for the takeover");

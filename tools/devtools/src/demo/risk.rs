@@ -54,7 +54,8 @@ async fn pay(tour: &Tour) -> anyhow::Result<(Vec<String>, Vec<String>)> {
     let with_score = |score: Option<u32>| -> anyhow::Result<SignedIntent> {
         let mut draft =
             RequestParams::sign_evm(key.name.clone(), "eip155:1", usdc_transfer(0, 250)?).draft(client.profile())?;
-        let (intent_digest_to_attest, expires_at) = (draft.intent().subject_digest(), draft.intent().expires_at);
+        let intent_digest_to_attest = draft.intent().subject_digest();
+        let expires_at = draft.intent().expires_at;
         if score.is_some() {
             let attestation = Attestation {
                 source: RISK_PROVIDER.parse()?,
@@ -68,7 +69,9 @@ async fn pay(tour: &Tour) -> anyhow::Result<(Vec<String>, Vec<String>)> {
         }
         Ok(draft.sign(client.profile())?)
     };
-    let (unscored, risky, harmless) = (with_score(None)?, with_score(Some(91))?, with_score(Some(12))?);
+    let unscored = with_score(None)?;
+    let risky = with_score(Some(91))?;
+    let harmless = with_score(Some(12))?;
     let mut lines = Vec::new();
     for (label, intent, reason) in
         [("no score", &unscored, Reason::StatementMissing), ("score 91", &risky, Reason::PolicyDenied)]
@@ -91,7 +94,8 @@ async fn pay(tour: &Tour) -> anyhow::Result<(Vec<String>, Vec<String>)> {
 
 /// Receives all of the demo's events so far, up to the last event of these requests.
 async fn receive_events(receiver: &mut Receiver, requests: &[String]) -> StepReport {
-    let (mut count, mut request_events) = (0, Vec::new());
+    let mut count = 0;
+    let mut request_events = Vec::new();
     while request_events.len() < EXPECTED_EVENTS.len() {
         let next = tokio::time::timeout(EVENT_TIMEOUT, receiver.events.recv()).await.ok().flatten();
         let event = next.with_context(|| format!("only {count} events have arrived with a good signature"))?;

@@ -68,7 +68,8 @@ pub async fn search_all_outputs(tour: &Tour) -> StepReport {
 
 /// Searches each node's metrics. Returns the number of pages, and whether any of them counted the `Tokenize` call.
 pub async fn metrics(dir: &Path) -> anyhow::Result<(usize, bool)> {
-    let (nodes, mut has_tokenize_metric) = (nodes(dir)?, false);
+    let nodes = nodes(dir)?;
+    let mut has_tokenize_metric = false;
     for node in &nodes {
         let page =
             tokio::time::timeout(METRICS_TIMEOUT, page(node)).await.context("a node does not show its metrics")??;
@@ -81,7 +82,9 @@ pub async fn metrics(dir: &Path) -> anyhow::Result<(usize, bool)> {
 
 /// Checks that no file contains the card number, and returns the number of files searched.
 pub fn files(dir: &Path) -> anyhow::Result<usize> {
-    let (mut dirs, mut files, mut hits) = (vec![dir.to_owned()], 0, Vec::new());
+    let mut dirs = vec![dir.to_owned()];
+    let mut files = 0;
+    let mut hits = Vec::new();
     while let Some(dir) = dirs.pop() {
         for entry in std::fs::read_dir(dir)? {
             let path = entry?.path();

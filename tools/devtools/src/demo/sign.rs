@@ -17,7 +17,8 @@ const TENTH_OF_ETHER: u128 = 100_000_000_000_000_000;
 
 /// Two transfers that policy permits.
 pub async fn transfers(tour: &mut Tour) -> StepReport {
-    let (client, hot) = (tour.client()?, tour.hot_key()?);
+    let client = tour.client()?;
+    let hot = tour.hot_key()?;
     let mut lines = Vec::new();
     let usdc = client.sign_intent(RequestParams::sign_evm(hot.name.clone(), "eip155:1", usdc_transfer(0, 250)?))?;
     let signed = client.sign(&usdc).await?;
@@ -52,7 +53,8 @@ pub async fn over_amount(tour: &Tour) -> StepReport {
         "the request was denied for an unexpected reason: {}",
         refused.reason.as_str()
     );
-    let (rule, condition) = (metadata_value(&refused, "rule"), metadata_value(&refused, "condition"));
+    let rule = metadata_value(&refused, "rule");
+    let condition = metadata_value(&refused, "condition");
     ensure!(rule.contains("payouts-small"), "the answer does not name the rule payouts-small: {:?}", refused.metadata);
     ensure!(condition.contains("1000"), "the answer does not show the amount's condition: {:?}", refused.metadata);
     Ok(vec![format!("DENIED {}: rule {rule} needs {condition}", refused.reason.as_str())])

@@ -66,7 +66,8 @@ pub async fn run(tour: &Tour) -> StepReport {
     ensure!(deleted_reason == Reason::TokenShredded, "{deleted_reason:?}");
     lines.push(format!("deleted and shredded: {}, {destroyed} old keys destroyed", deleted_reason.as_str()));
 
-    let (files, (pages, counted)) = (search::files(&dir)?, search::metrics(&dir).await?);
+    let files = search::files(&dir)?;
+    let (pages, counted) = search::metrics(&dir).await?;
     ensure!(counted, "no node's metrics count the Tokenize call");
     lines.push(format!("{files} files and {pages} pages of metrics searched for the card number: 0 hits"));
     Ok(lines)

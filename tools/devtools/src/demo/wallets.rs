@@ -21,7 +21,8 @@ pub async fn bitcoin(tour: &Tour) -> StepReport {
         let psbt = samples::psbt(&wallet, 0, 2, [1_000_000, 6_000_000], change)?;
         Ok(client.sign_intent(RequestParams::sign_psbt(btc.name.clone(), Network::Bitcoin, psbt))?)
     };
-    let (own_change, diverted_change) = (pay(Change::Own)?, pay(Change::Elsewhere)?);
+    let own_change = pay(Change::Own)?;
+    let diverted_change = pay(Change::Elsewhere)?;
     let facts = client.simulate(&own_change, None).await?.facts;
     let expected = ["2 payments", "from 2 inputs", "0.029975 BTC kept as change, at m/1/0"];
     ensure!(expected.iter().all(|part| facts.contains(part)), "the nodes read {facts:?}");
@@ -52,7 +53,8 @@ pub async fn solana(tour: &Tour) -> StepReport {
     let content = SolanaTransaction { transaction, ..SolanaTransaction::default() };
     let intent =
         client.sign_intent(RequestParams::sign_solana(sol.name, Network::Solana, &content).valid_for(VALID_MS))?;
-    let (id, missing) = (intent.request_id(), expect_pending(client, &intent).await?);
+    let id = intent.request_id();
+    let missing = expect_pending(client, &intent).await?;
     let agreed = decide(client, id, &approver_key(tour, "alice"), Verdict::Approve).await?;
     ensure!(
         ["2500 USDC", "DOES NOT EXPIRE"].iter().all(|part| agreed.text().contains(part)),

@@ -35,7 +35,8 @@ fn transfer(to: Account, amount: u64) -> Vec<u8> {
 
 /// Call data for Disperse's `disperseToken`.
 fn disperse(payments: &[(Account, u64)]) -> anyhow::Result<Vec<u8>> {
-    let (count, address) = (payments.len(), |account: Account| U256::from_be_slice(&account));
+    let count = payments.len();
+    let address = |account: Account| U256::from_be_slice(&account);
     // The token and the offsets of the two arrays come first. Each array begins with its length.
     let head = [address(parse_evm_address(USDC)?), U256::from(3 * 32), U256::from((4 + count) * 32)];
     let payees = std::iter::once(U256::from(count)).chain(payments.iter().map(|(to, _)| address(*to)));

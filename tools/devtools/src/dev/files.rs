@@ -298,7 +298,9 @@ mod tests {
 
     #[test]
     fn a_transfer_is_bounded_in_amount_and_in_fee() {
-        let (bundle, client, key) = (bundle(), ClientId::parse(CLIENT).unwrap(), KeyName::parse("hot").unwrap());
+        let bundle = bundle();
+        let client = ClientId::parse(CLIENT).unwrap();
+        let key = KeyName::parse("hot").unwrap();
         let evaluate = |usdc_amount, gas_price: &str| {
             let tx = usdc_transfer(usdc_amount).unwrap().replace("20000000000", gas_price);
             let payload = tally_cli_support::evm_tx::parse(tx.as_bytes()).unwrap();

@@ -57,7 +57,8 @@ impl Init {
     pub fn run(self) -> anyhow::Result<CommandOutput> {
         let addresses = self.create()?;
         let dir = self.dir.display();
-        let (signers, witnesses) = (self.nodes, self.witnesses);
+        let signers = self.nodes;
+        let witnesses = self.witnesses;
         let mut lines = vec![format!("a cluster of {signers} signers and {witnesses} witnesses is in {dir}")];
         lines.extend(addresses.iter().enumerate().map(|(i, a)| field(&format!("node-{}", i + 1), a)));
         lines.push(field("profile", format!("{dir}/client/profile.toml")));

@@ -117,7 +117,8 @@ impl TestProcessor {
         let shared = processor.shared.clone();
         std::thread::spawn(move || {
             for tcp in listener.incoming().flatten().take_while(|_| !shared.state.lock().is_stopped) {
-                let (config, shared) = (config.clone(), shared.clone());
+                let config = config.clone();
+                let shared = shared.clone();
                 std::thread::spawn(move || serve(tcp, config, &shared));
             }
         });

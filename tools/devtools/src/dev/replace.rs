@@ -47,7 +47,8 @@ pub struct Replace {
 impl Replace {
     /// Runs the command.
     pub async fn run(self, out: Printer) -> anyhow::Result<CommandOutput> {
-        let (client, node) = (profile::client(&self.dir.join(profile::DEFAULT))?, &self.node);
+        let client = profile::client(&self.dir.join(profile::DEFAULT))?;
+        let node = &self.node;
         let mut cluster = Cluster::with_size(&self.dir, self.tallyd.as_deref(), client.endpoints().count())?;
         let plan = Replacement::check(&cluster, &client, node).await?;
         let json = json!({ "node": node, "replaced": !self.dry_run, "version": plan.version });
@@ -119,8 +120,9 @@ impl Replacement {
         let version = history.iter().map(|proposal| proposal.name.version).max().unwrap_or(0) + 1;
         let admins =
             files::ADMINS.iter().map(|name| tally_client::signing_key(&dir.join(format!("client/admins/{name}.key"))));
-        let (admins, authority, module) =
-            (admins.collect::<Result<_, _>>()?, Authority::open(dir)?, softhsm::module()?);
+        let admins = admins.collect::<Result<_, _>>()?;
+        let authority = Authority::open(dir)?;
+        let module = softhsm::module()?;
         let this = Self { index, old_entry, other_nodes, active_bundle, version, admins, authority, module };
         this.sign(&this.old_entry)?
             .signers(this.active_bundle.bundle.admins())
@@ -130,8 +132,10 @@ impl Replacement {
 
     /// Destroys the node, and has the other nodes accept a new machine in its place. The new machine is not started.
     pub async fn admit_new_machine(&self, cluster: &mut Cluster, report: &dyn Fn(&str)) -> anyhow::Result<()> {
-        let (dir, name) = (cluster.dir().to_owned(), self.old_entry.name.as_str());
-        let (folder, version) = (dir.join(name), self.version);
+        let dir = cluster.dir().to_owned();
+        let name = self.old_entry.name.as_str();
+        let folder = dir.join(name);
+        let version = self.version;
         let config = folder.join("node.toml");
         cluster.stop(self.index).await?;
         pids::stop_one(&dir, name).await?;
@@ -177,8 +181,8 @@ impl Replacement {
     pub async fn start(&self, cluster: &mut Cluster, client: &Client) -> anyhow::Result<()> {
         cluster.start(self.index)?;
         cluster.wait_ready(client).await?;
-        let (new, deadline) =
-            (client.only(self.index).context("the profile has no endpoint for the node")?, Instant::now() + TIMEOUT);
+        let new = client.only(self.index).context("the profile has no endpoint for the node")?;
+        let deadline = Instant::now() + TIMEOUT;
         while new.node().await?.learning.is_some() {
             ensure!(
                 Instant::now() < deadline,

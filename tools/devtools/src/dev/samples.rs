@@ -87,8 +87,8 @@ pub fn psbt(
     vendor_amounts: [u64; 2],
     change: Change,
 ) -> anyhow::Result<Vec<u8>> {
-    let (kind, fingerprint) =
-        (AddressType::default_for(wallet.scheme), Account::new(wallet, Network::Bitcoin)?.fingerprint().parse()?);
+    let kind = AddressType::default_for(wallet.scheme);
+    let fingerprint = Account::new(wallet, Network::Bitcoin)?.fingerprint().parse()?;
     let derive_child = |steps: [u32; 2]| -> anyhow::Result<(PublicKey, KeySource, ScriptBuf)> {
         let steps = if wallet.chain_code.is_some() { steps.to_vec() } else { Vec::new() };
         let key = wallet
@@ -104,7 +104,8 @@ pub fn psbt(
         input,
         output,
     };
-    let (mut tx_inputs, mut inputs) = (Vec::new(), Vec::new());
+    let mut tx_inputs = Vec::new();
+    let mut inputs = Vec::new();
     for index in 0..coins {
         let (key, origin, script) = derive_child([0, index])?;
         let funding_input =
@@ -150,7 +151,8 @@ pub fn psbt(
 /// is missing.
 pub fn usdc_transfer(wallet: &Wallet, usdc_amount: u64) -> anyhow::Result<Vec<u8>> {
     let sender: [u8; 32] = wallet.public_key.as_slice().try_into()?;
-    let (vendor, mint) = (solana::parse_address(SOLANA_VENDOR)?, solana::parse_address(USDC_MINT)?);
+    let vendor = solana::parse_address(SOLANA_VENDOR)?;
+    let mint = solana::parse_address(USDC_MINT)?;
     let token_account_for =
         |owner| solana::token_account(owner, &mint).context("cannot derive the Solana token account");
     let nonce = Digest::of(&usdc_amount.to_le_bytes()).0;

@@ -47,7 +47,8 @@ pub fn configuration(tokens: &Path) -> String {
 /// Initializes a SoftHSM token. The security officer PIN is discarded, because a development HSM is deleted and never
 /// reset.
 pub fn init_token(conf: &Path, label: &str) -> anyhow::Result<SoftHsmToken> {
-    let (so_pin, pin) = (random_pin()?, random_pin()?);
+    let so_pin = random_pin()?;
+    let pin = random_pin()?;
     // The tool accepts PINs only as arguments, so other local users can see them while it runs.
     let pins = ["--so-pin", so_pin.as_str(), "--pin", pin.as_str()];
     run(conf, &[&["--init-token", "--free", "--label", label], pins.as_slice()].concat())?;

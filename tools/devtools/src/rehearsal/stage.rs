@@ -78,7 +78,8 @@ impl Stage {
 
     /// The command that tests a node's software HSM.
     pub fn hsm_doctor(&self, node: &NodeName) -> Option<String> {
-        let (conf, pin) = (self.quoted(format!("{node}/softhsm2.conf")), self.quoted(format!("{node}/pin")));
+        let conf = self.quoted(format!("{node}/softhsm2.conf"));
+        let pin = self.quoted(format!("{node}/pin"));
         let module = shell_quote(&softhsm::module().ok()?);
         Some(format!(
             "SOFTHSM2_CONF={conf} tally hsm doctor --module {module} --hsm-label tally-{node} --pin-file {pin}"
@@ -150,7 +151,9 @@ impl Stage {
         let run = self.cluster.join(format!("run-{key}"));
         let [script, people, admin] =
             ["script.toml", "people.toml", "administrator.key"].map(|name| shell_quote(&self.own(name)));
-        let (dir, key, profile) = (shell_quote(&run), shell_quote(key.as_ref()), self.profile_option());
+        let dir = shell_quote(&run);
+        let key = shell_quote(key.as_ref());
+        let profile = self.profile_option();
         let files = format!("--script {script} --people {people} --key {admin}{profile}");
         shell(&format!("tally ceremony open {dir} --name {key} {files} {options}")).await?;
         Ok(run)
@@ -195,9 +198,10 @@ impl Stage {
     pub async fn verify(&self, run: &Path) -> anyhow::Result<String> {
         let is_rehearsal =
             tally_cli_support::ceremony::Folder::read(run)?.run.mode == tally_ceremony::file::Mode::Rehearsal;
-        let ((logs, bundle), dir) = (self.logs_and_bundle(), shell_quote(run));
-        let (record, mode) =
-            (shell_quote(&disk::with_suffix(run, ".html")), if is_rehearsal { " --rehearsal" } else { "" });
+        let (logs, bundle) = self.logs_and_bundle();
+        let dir = shell_quote(run);
+        let record = shell_quote(&disk::with_suffix(run, ".html"));
+        let mode = if is_rehearsal { " --rehearsal" } else { "" };
         shell(&format!("tally audit export --out {logs}{}", self.profile_option())).await?;
         let report = shell(&format!("tally ceremony verify {dir} --logs {logs} --bundle {bundle}{mode}")).await?;
         shell(&format!("tally ceremony print {dir} --logs {logs} --bundle {bundle} --out {record}")).await?;

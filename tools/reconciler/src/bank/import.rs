@@ -35,7 +35,8 @@ fn read_file(path: &Path) -> anyhow::Result<Vec<u8>> {
 }
 
 fn add_page(db: &Connection, page: Page) -> anyhow::Result<()> {
-    let (name, digest) = (page.name(), page.digest());
+    let name = page.name();
+    let digest = page.digest();
     let query = "SELECT digest, adds_up FROM bank_pages WHERE name = ?";
     let namesakes: Vec<(String, Option<bool>)> = rows(db, query, [&name], |row| row.try_into())?;
     if namesakes.iter().any(|(stored, _)| *stored == digest) {
@@ -51,8 +52,10 @@ fn add_page(db: &Connection, page: Page) -> anyhow::Result<()> {
             page.account
         );
     }
-    let (account, currency) = (page.account.clone(), page.currency.clone());
-    let (id, sequence) = (page.id.clone(), page.sequence.map(|number| number.to_string()));
+    let account = page.account.clone();
+    let currency = page.currency.clone();
+    let id = page.id.clone();
+    let sequence = page.sequence.map(|number| number.to_string());
     db.execute(
         "INSERT INTO bank_accounts VALUES (?, ?, '0', NULL) ON CONFLICT DO UPDATE SET summary = NULL",
         [&account, &currency],

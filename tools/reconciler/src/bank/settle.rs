@@ -169,7 +169,8 @@ fn record_findings(db: &Connection) -> anyhow::Result<()> {
         if count > 1 {
             detail += &format!("; the same entry has {} more to look at", count - 1);
         }
-        let (keys, chain) = (Vec::new(), String::new());
+        let keys = Vec::new();
+        let chain = String::new();
         state::record_finding(db, &Finding { kind: FindingKind::Bank, subject, keys, chain, transaction, detail })?;
     }
     db.execute("DELETE FROM bank_alerts", [])?;

@@ -134,7 +134,8 @@ impl Bank {
             cluster: ClusterId::parse("test").unwrap(),
             statements: Vec::new(),
         };
-        let (payload, signed_ms) = (intent.to_bytes(), DAY_ZERO_MS + i64::from(day) * 86_400_000);
+        let payload = intent.to_bytes();
+        let signed_ms = DAY_ZERO_MS + i64::from(day) * 86_400_000;
         let digest = Digest::of(&payload).0;
         self.0.execute("INSERT INTO log_intents VALUES (?, 1, NULL, ?)", params![digest, payload]).unwrap();
         let insert = "INSERT INTO requests (row, tenant, request_id, intent_digest, key, chain, kind, signed_ms)

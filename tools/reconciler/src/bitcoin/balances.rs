@@ -28,7 +28,8 @@ impl BitcoinChain {
         pass: &Pass<'_>,
         each: &mut dyn FnMut(AddressBalance),
     ) -> anyhow::Result<Vec<Balance>> {
-        let (db, chain) = (pass.db, self.network.chain());
+        let db = pass.db;
+        let chain = self.network.chain();
         self.update_amounts(db)?;
         self.read_unknown_amounts(db)?;
         let Some((height, block)) = self.update_amounts(db)? else { return Ok(Vec::new()) };
@@ -58,7 +59,8 @@ impl BitcoinChain {
         asset: &str,
         each: &mut dyn FnMut(AddressBalance),
     ) -> anyhow::Result<Option<String>> {
-        let (net, name) = (self.net(), key.name.as_str());
+        let net = self.net();
+        let name = key.name.as_str();
         let unknown = "SELECT 1 FROM bitcoin_scripts
                        WHERE net = ? AND key = ? AND (satoshis IS NULL OR satoshis < 0 OR height > ?)";
         if db.prepare_cached(unknown)?.exists(params![net, name, height])? {
@@ -66,10 +68,12 @@ impl BitcoinChain {
         }
         let format = |satoshis: u128| Amount::from(satoshis).format(self.network.decimals());
         let query = "SELECT script, path, satoshis FROM bitcoin_scripts WHERE net = ? AND key = ? AND satoshis > 0";
-        let (mut statement, mut total) = (db.prepare_cached(query)?, 0);
+        let mut statement = db.prepare_cached(query)?;
+        let mut total = 0;
         for row in statement.query_map([net, name], |row| <(Vec<u8>, String, i64)>::try_from(row))? {
             let (script, path, satoshis) = row?;
-            let (path, satoshis) = (DerivationPath::parse(&path)?, u128::try_from(satoshis)?);
+            let path = DerivationPath::parse(&path)?;
+            let satoshis = u128::try_from(satoshis)?;
             let address = address(&script, self.network).unwrap_or_default();
             each(AddressBalance {
                 key: key.name.clone(),
@@ -86,7 +90,8 @@ impl BitcoinChain {
     /// Brings the known balances up to the last agreed block, and returns that block.
     fn update_amounts(&self, db: &Connection) -> anyhow::Result<Option<(i64, AgreedBlock)>> {
         let transaction = db.unchecked_transaction()?;
-        let (net, height) = (self.net(), self.agreed(db)?);
+        let net = self.net();
+        let height = self.agreed(db)?;
         let Some(block) = self.agreed_block(db, height)? else { return Ok(None) };
         db.execute(
             "UPDATE bitcoin_scripts AS s SET satoshis = NULL WHERE net = ?1 AND height <= ?2 AND satoshis IS NOT NULL

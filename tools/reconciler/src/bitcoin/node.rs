@@ -157,7 +157,9 @@ impl Node {
         let served = ExactNetwork::of_chain(&served).map_or(served.as_str(), |network| network.name());
         ensure!(served == network.name(), "endpoint `{name}` serves {served}, not {network}; correct its URL");
         let info: ChainInfo = self.rpc.call("getblockchaininfo", json!([]))?;
-        let (height, hash, read_at) = (i64::from(info.blocks), info.bestblockhash.0, now());
+        let height = i64::from(info.blocks);
+        let hash = info.bestblockhash.0;
+        let read_at = now();
         ensure!(
             !info.initialblockdownload,
             "endpoint `{name}` is in its initial block download, at block {height}; wait until it has caught up"
@@ -188,7 +190,8 @@ impl Node {
     }
 
     pub(super) fn block(&self, height: i64) -> anyhow::Result<Block> {
-        let (name, hash) = (self.name(), self.block_hash(height)?);
+        let name = self.name();
+        let hash = self.block_hash(height)?;
         let block: RawBlock = self.rpc.call("getblock", json!([hash, 3])).map_err(|error| match error.kind {
             Kind::Pruned => anyhow!(
                 "endpoint `{name}` has pruned block {height}; use a node that has it, or choose a later starting block"
@@ -210,7 +213,8 @@ impl Node {
                 .with_context(|| format!("replace endpoint `{name}`, which shows a bad transaction in block {height}"))
         };
         let transactions: Vec<_> = block.tx.into_iter().map(convert).collect::<anyhow::Result<_>>()?;
-        let (parent, time) = (block.previousblockhash.map(|hash| hash.0), UnixMillis(u64::from(block.time) * 1000));
+        let parent = block.previousblockhash.map(|hash| hash.0);
+        let time = UnixMillis(u64::from(block.time) * 1000);
         let RawBlock { version, nonce, .. } = block;
         let header = HeaderFields { version, parent: parent.as_deref(), time: block.time, bits: &block.bits, nonce };
         ensure!(

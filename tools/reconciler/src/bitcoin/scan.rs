@@ -34,7 +34,8 @@ impl BitcoinChain {
         for (node, result) in self.nodes.iter_mut().zip(results) {
             result.unwrap_or_else(|error| node.fail(&error));
         }
-        let (before, endpoints) = (self.agreed(db)?, i64::try_from(self.nodes.len())?);
+        let before = self.agreed(db)?;
+        let endpoints = i64::try_from(self.nodes.len())?;
         let mut agreed = before;
         while self.versions(db, agreed + 1).map(|block| block.endpoints == endpoints && block.distinct == 1)? {
             agreed += 1;
@@ -94,7 +95,8 @@ impl BitcoinChain {
 
     /// Forgets the blocks that are no longer in the endpoint's chain.
     fn rewind(&self, db: &Connection, node: &Node, head: &Head) -> anyhow::Result<()> {
-        let (mut limit, mut first_lost) = (i64::MAX, None);
+        let mut limit = i64::MAX;
+        let mut first_lost = None;
         while let Some((height, hash)) = self.top(db, node, limit)? {
             let is_current = match height.cmp(&head.height) {
                 std::cmp::Ordering::Less => node.block_hash(height)? == hash,
@@ -104,7 +106,8 @@ impl BitcoinChain {
             if is_current {
                 break;
             }
-            (limit, first_lost) = (height - 1, Some(height));
+            limit = height - 1;
+            first_lost = Some(height);
         }
         let Some(from) = first_lost else { return Ok(()) };
         let transaction = db.unchecked_transaction()?;
@@ -140,7 +143,9 @@ impl BitcoinChain {
         head: &Head,
         is_first: bool,
     ) -> anyhow::Result<()> {
-        let (net, endpoint, block) = (self.net(), source.node.name(), source.block);
+        let net = self.net();
+        let endpoint = source.node.name();
+        let block = source.block;
         let mut content = format!("{} {}", block.hash, block.time.0).into_bytes();
         for (transaction, inputs) in block.transactions.iter().zip(inputs) {
             content.extend(transaction.fingerprint().0);
@@ -194,7 +199,8 @@ impl BitcoinChain {
         inputs: Vec<Input<'_, Owner>>,
     ) -> anyhow::Result<()> {
         let mut is_requested = db.prepare_cached("SELECT 1 FROM bitcoin_items WHERE net = ? AND item = ?")?;
-        let (mut items, mut id) = (Vec::new(), None);
+        let mut items = Vec::new();
+        let mut id = None;
         for input in inputs {
             let coin = input.coin.to_bytes();
             if input.keys.is_empty() && !is_requested.exists(params![self.net(), coin])? {
@@ -233,12 +239,17 @@ impl BitcoinChain {
         input: &Input<'_, Owner>,
         (Owner { key, path }, used): (&Owner, KeyUse),
     ) -> anyhow::Result<()> {
-        let (net, name, address) = (self.net(), key.as_str(), address(input.script, self.network).unwrap_or_default());
+        let net = self.net();
+        let name = key.as_str();
+        let address = address(input.script, self.network).unwrap_or_default();
         match used {
             KeyUse::Signed(digest) if logs::signed(db, key, path, &digest)?.is_empty() => {
                 let insert = "INSERT OR REPLACE INTO bitcoin_signatures VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, 1)";
-                let (coin, detail) = (input.coin.to_bytes(), transaction.describe(self.network));
-                let (path, endpoint, Block { height, hash, .. }) = (path.to_string(), node.name(), block);
+                let coin = input.coin.to_bytes();
+                let detail = transaction.describe(self.network);
+                let path = path.to_string();
+                let endpoint = node.name();
+                let Block { height, hash, .. } = block;
                 let row = params![net, name, digest.0, path, endpoint, height, hash, coin, address, id, detail];
                 db.prepare_cached(insert)?.execute(row)?;
             }

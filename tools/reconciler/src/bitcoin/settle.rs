@@ -72,7 +72,8 @@ impl Request {
         let is_own = |spend: &&Spend| self.unsigned.is_none_or(|unsigned| unsigned == spend.unsigned);
         let is_final = |spend: &&Spend| spend.height <= last_final;
         let settlement = |status, spend: &Spend, detail: &str| {
-            let (transaction, block) = (spend.id.clone(), Some(spend.height.cast_unsigned()));
+            let transaction = spend.id.clone();
+            let block = Some(spend.height.cast_unsigned());
             Some(Settlement { status, transaction, block, detail: detail.into() })
         };
         // Several raw digests can belong to different transactions.

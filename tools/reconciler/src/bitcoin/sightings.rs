@@ -77,8 +77,10 @@ impl BitcoinChain {
         id: &str,
         detail: String,
     ) -> anyhow::Result<()> {
-        let (kind, chain) = (FindingKind::UnverifiedActivity, self.network.chain().to_owned());
-        let (subject, keys) = (format!("{chain} {key} {id}"), vec![key.clone()]);
+        let kind = FindingKind::UnverifiedActivity;
+        let chain = self.network.chain().to_owned();
+        let subject = format!("{chain} {key} {id}");
+        let keys = vec![key.clone()];
         state::record_finding(db, &Finding { kind, subject, keys, chain, transaction: id.into(), detail })
     }
 
@@ -116,7 +118,8 @@ impl BitcoinChain {
             key,
         };
         let coin = Coin::from_bytes(&row.get::<_, Vec<u8>>("coin")?).context("the state file has an invalid coin")?;
-        let (is_repeated, is_in_chain) = (row.get("is_repeated")?, row.get("is_in_chain")?);
+        let is_repeated = row.get("is_repeated")?;
+        let is_in_chain = row.get("is_in_chain")?;
         Ok(Shown {
             row: row.get("rowid")?,
             sighting,
@@ -136,7 +139,8 @@ fn confirms(node: &Node, asked: &[&Shown]) -> anyhow::Result<Vec<bool>> {
         return Ok(Vec::new());
     }
     let are_unspent = node.are_unspent(&asked.iter().map(|shown| shown.coin).collect::<Vec<_>>())?;
-    let (last, mut hashes) = (node.height()?, BTreeMap::new());
+    let last = node.height()?;
+    let mut hashes = BTreeMap::new();
     let heights: BTreeSet<_> = asked.iter().map(|shown| shown.sighting.block).collect();
     for height in heights.range(..=last) {
         hashes.insert(height, node.block_hash(height.cast_signed())?);

@@ -38,7 +38,8 @@ pub(super) fn wallet<'a>(pass: &Pass<'a>, key: &KeyName) -> Option<&'a Wallet> {
 impl BitcoinChain {
     /// Does a bounded amount of work. Returns whether everything that the configuration and the logs name is watched.
     pub(super) fn update_watched(&self, pass: &Pass<'_>) -> anyhow::Result<bool> {
-        let (db, deadline) = (pass.db, Instant::now() + STEP_TIME);
+        let db = pass.db;
+        let deadline = Instant::now() + STEP_TIME;
         let transaction = db.unchecked_transaction()?;
         self.update_endpoints(db)?;
         self.update_keys(pass)?;
@@ -68,7 +69,8 @@ impl BitcoinChain {
     }
 
     fn update_endpoints(&self, db: &Connection) -> anyhow::Result<()> {
-        let (net, first) = (self.net(), self.first_block());
+        let net = self.net();
+        let first = self.first_block();
         let query = "SELECT endpoint FROM bitcoin_endpoints WHERE net = ? ORDER BY rank";
         let stored = select(db, query, [net], |row| Ok(row.get::<_, String>(0)?))?;
         let first_mark = format!("{net} first");
@@ -93,7 +95,8 @@ impl BitcoinChain {
 
     /// Starts again for each key whose settings have changed.
     fn update_keys(&self, pass: &Pass<'_>) -> anyhow::Result<()> {
-        let (db, net) = (pass.db, self.net());
+        let db = pass.db;
+        let net = self.net();
         let settings = |key: &KeyOnChain| {
             let ranges: Vec<_> = key.paths.iter().map(PathRange::to_string).collect();
             let root = hex::encode(&wallet(pass, &key.name)?.public_key);
@@ -129,7 +132,8 @@ impl BitcoinChain {
         if self.address_counts(db, key)?.is_some() {
             return Ok(false);
         }
-        let (net, name) = (self.net(), key.name.as_str());
+        let net = self.net();
+        let name = key.name.as_str();
         let query = "SELECT derived FROM bitcoin_keys WHERE net = ? AND key = ?";
         let derived: u32 = db.query_row(query, [net, name], |row| row.get(0))?;
         let paths = key.paths.iter().flat_map(PathRange::paths).skip(derived.try_into()?);
@@ -146,7 +150,8 @@ impl BitcoinChain {
     /// Returns the number of scripts that were not watched yet.
     fn add_scripts(&self, db: &Connection, key: &KeyName, scripts: &[Script]) -> anyhow::Result<i64> {
         let insert = "INSERT OR IGNORE INTO bitcoin_scripts (net, script, key, path) VALUES (?, ?, ?, ?)";
-        let (mut insert, mut added) = (db.prepare_cached(insert)?, 0);
+        let mut insert = db.prepare_cached(insert)?;
+        let mut added = 0;
         for (path, script) in scripts {
             added += insert.execute(params![self.net(), script, key.as_str(), path.to_string()])?;
         }
@@ -220,8 +225,11 @@ impl BitcoinChain {
         unsigned: Option<Digest>,
         items: impl Iterator<Item = Vec<u8>>,
     ) -> anyhow::Result<bool> {
-        let (net, row, key) = (self.net(), request.row.0, request.intent.key.as_str());
-        let (unsigned, signed_ms) = (unsigned.map(|digest| digest.0), request.signed_at.0.cast_signed());
+        let net = self.net();
+        let row = request.row.0;
+        let key = request.intent.key.as_str();
+        let unsigned = unsigned.map(|digest| digest.0);
+        let signed_ms = request.signed_at.0.cast_signed();
         let insert = "INSERT OR IGNORE INTO bitcoin_requests VALUES (?, ?, ?, ?, ?, ?)";
         let added = db.prepare_cached(insert)?.execute(params![net, row, key, unsigned, signed_ms, Progress::New])?;
         let mut insert = db.prepare_cached("INSERT OR IGNORE INTO bitcoin_items VALUES (?, ?, ?)")?;

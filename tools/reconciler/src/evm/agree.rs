@@ -50,7 +50,8 @@ impl Scan<'_> {
             return Ok(Agreement { common: None, blocks_left: 1 });
         }
         for source in &forked {
-            let (name, number) = (source.name(), position.agreed);
+            let name = source.name();
+            let number = position.agreed;
             let detail =
                 format!("endpoint `{name}` disagrees: it no longer has the final block {number}; check its node");
             source.doubt(self.store.chain, self.doubts, detail);
@@ -179,7 +180,9 @@ impl Scan<'_> {
             self.store.put_use(AGREED, block.number, one)?;
             self.store.ask_for_nonce_check(one.address)?;
             if let UseKind::Unverified { reason } = &one.kind {
-                let (address, number, tx) = (one.address, block.number, one.transaction);
+                let address = one.address;
+                let number = block.number;
+                let tx = one.transaction;
                 let detail = format!("block {number} has a transaction from {address}, but {reason}");
                 self.report(FindingKind::UnverifiedActivity, address, &tx.to_string(), Some(tx), detail)?;
             }

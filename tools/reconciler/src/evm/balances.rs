@@ -63,7 +63,8 @@ impl Snapshots {
         let query =
             "SELECT address, key, path, is_late FROM evm_addresses JOIN evm_keys USING (chain, key) WHERE chain = ?1";
         let owners = store.rows(query, &[], |row| {
-            let (key, path) = (row.get_ref("key")?.as_str()?, row.get_ref("path")?.as_str()?);
+            let key = row.get_ref("key")?.as_str()?;
+            let path = row.get_ref("path")?.as_str()?;
             Ok(Owner {
                 address: address(row, "address")?,
                 key: KeyName::parse(key)?,
@@ -144,9 +145,12 @@ impl Snapshot {
         for Owner { address, key, path, .. } in owners {
             let amount = self.amounts.get(address).copied().unwrap_or_default();
             let (sum, count) = sums.entry(key).or_insert((Some(U256::ZERO), 0));
-            (*sum, *count) = (sum.and_then(|sum| sum.checked_add(amount)), *count + 1);
+            *sum = sum.and_then(|sum| sum.checked_add(amount));
+            *count = *count + 1;
             if !amount.is_zero() {
-                let (address, asset, amount) = (address.to_string(), unit.symbol.clone(), format(amount));
+                let address = address.to_string();
+                let asset = unit.symbol.clone();
+                let amount = format(amount);
                 each(AddressBalance { key: key.clone(), path: path.clone(), address, asset, amount });
             }
         }

@@ -28,7 +28,9 @@ pub(super) struct Progress {
 impl Scan<'_> {
     pub(super) fn follow(&self, lane: Lane, position: Position, source: &Source) -> anyhow::Result<Progress> {
         let Some(head) = source.head() else { return Ok(Progress::default()) };
-        let (name, goal, began) = (source.name(), head.number.min(position.last), Instant::now());
+        let name = source.name();
+        let goal = head.number.min(position.last);
+        let began = Instant::now();
         let mut last = self.resume(lane, position, source, head)?;
         let mut progress = Progress::default();
         let mut has_rewound = false;
@@ -49,7 +51,8 @@ impl Scan<'_> {
                     "endpoint `{name}` returned blocks after {} that do not form a chain",
                     last.number
                 );
-                (last, has_rewound) = (self.rewind(lane, source, goal)?, true);
+                last = self.rewind(lane, source, goal)?;
+                has_rewound = true;
                 continue;
             }
             let asked = Instant::now();
@@ -88,7 +91,8 @@ impl Scan<'_> {
 
     /// Returns the block after which the scan of an endpoint continues.
     fn resume(&self, lane: Lane, position: Position, source: &Source, head: Header) -> anyhow::Result<StoredBlock> {
-        let (name, agreed) = (source.name(), position.agreed);
+        let name = source.name();
+        let agreed = position.agreed;
         let last = match (self.store.last_block(lane, name)?, self.store.block(lane, AGREED, agreed)?) {
             (Some(last), _) => last,
             (None, Some(block)) => self.continue_after(lane, source, block)?,
@@ -158,7 +162,8 @@ pub(super) fn last_kept(source: &Source, mut blocks: &[StoredBlock]) -> anyhow::
     let mut kept = None;
     while let Some((earlier, [middle, later @ ..])) = blocks.split_at_checked(blocks.len() / 2) {
         if source.header(middle.number)?.hash == middle.hash {
-            (kept, blocks) = (Some(*middle), later);
+            kept = Some(*middle);
+            blocks = later;
         } else {
             blocks = earlier;
         }

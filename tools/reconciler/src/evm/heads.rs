@@ -65,7 +65,9 @@ struct Heads {
 
 impl Source {
     pub(super) fn new(endpoint: Endpoint) -> Self {
-        let (endpoint, head, batch_blocks) = (Arc::new(endpoint), Cell::new(None), Cell::new(1));
+        let endpoint = Arc::new(endpoint);
+        let head = Cell::new(None);
+        let batch_blocks = Cell::new(1);
         Self {
             endpoint,
             head,
@@ -103,7 +105,8 @@ impl Source {
     }
 
     pub(super) fn check_number(&self, header: &Header, asked: u64) -> anyhow::Result<()> {
-        let (name, given) = (self.name(), header.number);
+        let name = self.name();
+        let given = header.number;
         ensure!(
             given == asked,
             "endpoint `{name}` returned block {given} instead of block {asked}; check the endpoint"
@@ -118,7 +121,8 @@ impl Source {
 
     fn ask(&mut self, chain_id: u64, wants_finalized: bool) {
         self.asked.get_or_insert_with(|| {
-            let (endpoint, (answer, asked)) = (Arc::clone(&self.endpoint), sync_channel(1));
+            let endpoint = Arc::clone(&self.endpoint);
+            let (answer, asked) = sync_channel(1);
             std::thread::spawn(move || answer.send(read_heads(&endpoint, chain_id, wants_finalized)).is_ok());
             asked
         });
@@ -128,7 +132,8 @@ impl Source {
     /// head, because it can still show a theft.
     fn receive(&mut self, patience: Duration, confirmations: Option<u64>) -> anyhow::Result<Option<Header>> {
         self.head.set(None);
-        (self.final_block, self.is_final_by_tag) = (0, confirmations.is_none());
+        self.final_block = 0;
+        self.is_final_by_tag = confirmations.is_none();
         let Some(answer) = self.asked.as_ref().and_then(|asked| asked.recv_timeout(patience).ok()) else {
             let silent = format!("endpoint `{}` does not answer in time; check its node", self.name());
             bail!("{}", self.failure.get_or_insert(silent));
@@ -150,7 +155,8 @@ impl Source {
 }
 
 fn read_heads(endpoint: &Endpoint, chain_id: u64, wants_finalized: bool) -> anyhow::Result<Heads> {
-    let (name, Quantity(served)) = (endpoint.name(), endpoint.call("eth_chainId", json!([]))?);
+    let name = endpoint.name();
+    let Quantity(served) = endpoint.call("eth_chainId", json!([]))?;
     ensure!(served == chain_id, "endpoint `{name}` serves eip155:{served}, not eip155:{chain_id}; correct its URL");
     let tagged = |tag: &str| endpoint.call(GET_BLOCK, json!([tag, false]));
     Ok(Heads { latest: tagged("latest")?, finalized: wants_finalized.then(|| tagged("finalized")) })
@@ -165,7 +171,8 @@ pub(super) fn read(
     doubts: &Doubts,
 ) -> Option<u64> {
     // The endpoints are asked at the same moment, so that their heads can be compared.
-    let (began, is_alone) = (Instant::now(), sources.len() == 1);
+    let began = Instant::now();
+    let is_alone = sources.len() == 1;
     sources.iter_mut().for_each(|source| source.ask(chain_id, config.confirmations.is_none()));
     let finalized = sources.iter_mut().map(|source| {
         let patience = if source.failure.is_some() { PATIENCE_AFTER_FAILURE } else { PATIENCE };
@@ -178,7 +185,8 @@ pub(super) fn read(
     let expected = highest.into_iter().chain(previous_head).min().unwrap_or_default();
     let newest_final = finalized.iter().flatten().flatten().map(|header| header.time).max();
     for (source, finalized) in sources.iter().zip(finalized) {
-        let (name, doubt) = (source.name(), |detail| source.doubt(&config.id, doubts, detail));
+        let name = source.name();
+        let doubt = |detail| source.doubt(&config.id, doubts, detail);
         match finalized {
             Err(error) => doubt(format!("{error:#}")),
             Ok(Some(own)) if Some(own.time.plus(FINALITY_LAG_MAX_MS)) < newest_final => doubt(format!(

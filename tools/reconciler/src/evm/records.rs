@@ -81,7 +81,8 @@ impl Store<'_> {
             UseKind::Authorization { digest } => (digest, false),
             UseKind::Unverified { .. } => (one.transaction, false),
         };
-        let (nonce, body) = (one.nonce.map(Int), serde_json::to_string(one)?);
+        let nonce = one.nonce.map(Int);
+        let body = serde_json::to_string(one)?;
         self.run(
             "INSERT OR IGNORE INTO evm_uses VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)",
             params![source, Int(block), one.address.as_slice(), digest.0, nonce, is_transaction, body],
@@ -183,7 +184,8 @@ impl Scan<'_> {
     }
 
     pub(super) fn add_log(&self, block: &Block, log: &Log, activities: &mut Vec<TokenActivity>) {
-        let (token, transaction) = (log.contract, log.transaction);
+        let token = log.contract;
+        let transaction = log.transaction;
         let Some((owner, event)) = log.token_event() else { return };
         // Anybody can cause a transfer of zero from any address.
         let is_empty = matches!(event, TokenEvent::Transfer { amount, .. } if amount == U256::ZERO);

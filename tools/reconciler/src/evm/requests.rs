@@ -60,7 +60,8 @@ fn read(store: Store<'_>, watch: &mut Watch, wallet: &Wallet, request: &SignedRe
     }
     let (Some(signer), [(_, digest)]) = (signer, digests.as_slice()) else { return Ok(()) };
     let insert = |nonce: Option<u64>, expected: &Expected, is_grant: bool| {
-        let (expected, signed) = (serde_json::to_string(expected)?, Int(request.signed_at.0));
+        let expected = serde_json::to_string(expected)?;
+        let signed = Int(request.signed_at.0);
         store.run(
             "INSERT INTO evm_requests (chain, request, address, digest, nonce, expected, is_grant, signed_ms)
              VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8) ON CONFLICT DO UPDATE SET is_due = 1",
@@ -99,7 +100,8 @@ fn store_grants(
     is_watched: impl Fn(&Address) -> bool,
 ) -> anyhow::Result<()> {
     for (grant, position) in request.grants.iter().zip(0..).filter(|(grant, _)| is_watched(&grant.owner)) {
-        let (body, deadline) = (serde_json::to_string(grant)?, grant.deadline.map(Int));
+        let body = serde_json::to_string(grant)?;
+        let deadline = grant.deadline.map(Int);
         store.run(
             "INSERT OR IGNORE INTO evm_grants (chain, request, position, token, owner, body, deadline)
              VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)",

@@ -46,7 +46,8 @@ impl Scan<'_> {
                 if self.is_known(key, signed.signer, signed.digest)? {
                     continue;
                 }
-                let (number, is_transaction) = (block.header.number, matches!(one, Shown::Transaction(_)));
+                let number = block.header.number;
+                let is_transaction = matches!(one, Shown::Transaction(_));
                 let reason = match self.objection(source, key, signed, number, is_transaction)? {
                     None => {
                         self.record_sighting(source, key, self.evidence(signed, number))?;

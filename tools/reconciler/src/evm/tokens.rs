@@ -57,7 +57,9 @@ impl Scan<'_> {
     ) -> anyhow::Result<()> {
         let TokenActivity { token, owner, transaction, .. } = activity;
         let Some(key) = self.watch.key_of(owner) else { return Ok(()) };
-        let (number, time, body) = (Int(block.number), Int(block.time.0), serde_json::to_string(activity)?);
+        let number = Int(block.number);
+        let time = Int(block.time.0);
+        let body = serde_json::to_string(activity)?;
         let is_new = 0 < self.store.run(
             "INSERT OR IGNORE INTO evm_activity VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, 0)",
             params![
@@ -121,7 +123,9 @@ impl Scan<'_> {
     }
 
     fn judge(&self, block: u64, time: UnixMillis, activity: &TokenActivity) -> anyhow::Result<()> {
-        let (token, owner, tx) = (activity.token.as_slice(), activity.owner.as_slice(), activity.transaction.0);
+        let token = activity.token.as_slice();
+        let owner = activity.owner.as_slice();
+        let tx = activity.transaction.0;
         let query = "SELECT body FROM evm_allowances WHERE chain = ?1 AND token = ?2 AND owner = ?3";
         let allowances = self.store.rows(query, params![token, owner], |row| json(row, "body"))?.pop();
         let query = "SELECT rowid, body, taken FROM evm_grants
@@ -133,7 +137,8 @@ impl Scan<'_> {
         let open: Vec<_> = open.into_iter().filter(|(_, (grant, _))| !grant.has_expired(time)).collect();
         let grants = open.iter().map(|(_, grant)| *grant).collect();
         let mut ledger = TokenLedger { allowances: allowances.unwrap_or_default(), grants };
-        let (before, origin) = (ledger.clone(), self.origin(block, activity)?);
+        let before = ledger.clone();
+        let origin = self.origin(block, activity)?;
         let unexplained = ledger.apply(activity, origin, time);
         // Anybody can make some tokens log an approval of zero, so keeping those would let a stranger fill the disk.
         let is_zero = |event: &TokenEvent| matches!(event, TokenEvent::Approval { amount, .. } if amount.is_zero());

@@ -69,7 +69,8 @@ impl Watch {
         let mut is_deriving = false;
         for key in &config.keys {
             let record = pass.keys.iter().find(|record| record.name == key.name);
-            let (name, topic) = (&key.name, format!("key {}", key.name));
+            let name = &key.name;
+            let topic = format!("key {}", key.name);
             match record.map(|record| record.wallet.as_ref().filter(|wallet| has_paths(wallet, key))) {
                 Some(Some(wallet)) => match derive::advance(store, key, wallet)? {
                     Derivation::Unchanged => {}

@@ -7,8 +7,9 @@ use tally_tokenization::plaintext::contains_pan;
 fn findings(transaction: &str) -> Vec<StoredFinding> {
     let stored = |number: usize| {
         let (keys, chain, detail) = Default::default();
-        let (kind, subject, transaction) =
-            (FindingKind::UnexplainedTransaction, number.to_string(), transaction.into());
+        let kind = FindingKind::UnexplainedTransaction;
+        let subject = number.to_string();
+        let transaction = transaction.into();
         let finding = Finding { kind, subject, keys, chain, transaction, detail };
         StoredFinding { id: finding.id(), finding, found_at: UnixMillis(0), action: None, accepted: None }
     };

@@ -80,7 +80,8 @@ impl Follower {
         if problems.len() < epoch.threshold {
             return Ok(());
         }
-        let (holders, needed) = (epoch.holders.len(), (epoch.holders.len() + 1).saturating_sub(epoch.threshold));
+        let holders = epoch.holders.len();
+        let needed = (epoch.holders.len() + 1).saturating_sub(epoch.threshold);
         Err(format!("complete logs are needed from {needed} of the key's {holders} holders ({})", problems.join("; ")))
     }
 

@@ -143,7 +143,8 @@ impl Cursor {
             self.rewrite.get_or_insert(Rewrite { size, root, restored_ms, since_ms: now.0 });
             Gap::widen(&mut self.loss, now, format!("its log was found shortened or rewritten at {now}"));
         }
-        (self.scan.extends_head, self.is_second_attempt) = (true, false);
+        self.scan.extends_head = true;
+        self.is_second_attempt = false;
         let Scan { keys, gap, restored_ms, .. } = &self.scan;
         self.head = Some(Head {
             size: checkpoint.size,

@@ -37,8 +37,10 @@ pub(super) fn report<'k>(
     keys: impl IntoIterator<Item = &'k KeyName>,
     detail: String,
 ) -> anyhow::Result<()> {
-    let (keys, detail) = (keys.into_iter().cloned().collect(), format!("{detail}; run `tally audit verify`"));
-    let (chain, transaction) = (String::new(), String::new());
+    let keys = keys.into_iter().cloned().collect();
+    let detail = format!("{detail}; run `tally audit verify`");
+    let chain = String::new();
+    let transaction = String::new();
     state::record_finding(db, &Finding { kind: FindingKind::Audit, subject, keys, chain, transaction, detail })
 }
 
@@ -126,7 +128,8 @@ impl Reader<'_> {
 
     /// Notes an entry that fails a check. It is the node's fault only if every earlier check had its true roster.
     fn reject(&mut self, problem: impl Display) -> anyhow::Result<()> {
-        let (index, scan) = (self.index(), &mut self.cursor.scan);
+        let index = self.index();
+        let scan = &mut self.cursor.scan;
         if scan.missing_bundles.is_empty() && scan.gap.is_none() {
             scan.fault = Some((index, problem.to_string()));
             Gap::widen(&mut scan.gap, UnixMillis(u64::MAX), format!("entry {index} of its log is invalid: {problem}"));
@@ -137,7 +140,8 @@ impl Reader<'_> {
     }
 
     fn skip(&mut self, problem: String) {
-        let (time, reason) = (self.time(), format!("entry {} of its log cannot be verified: {problem}", self.index()));
+        let time = self.time();
+        let reason = format!("entry {} of its log cannot be verified: {problem}", self.index());
         Gap::widen(&mut self.cursor.scan.gap, time, reason);
     }
 

@@ -71,7 +71,8 @@ impl Endpoints {
             let peers: BTreeSet<_> = statuses.iter().filter(fences).map(|other| &other.node).collect();
             status.recovering || peers.len() >= FENCING_PEERS_MIN
         };
-        let (mut answers, mut failures) = (Vec::new(), BTreeMap::new());
+        let mut answers = Vec::new();
+        let mut failures = BTreeMap::new();
         for (Endpoint { url, client, .. }, result) in self.0.iter().zip(&results) {
             match result {
                 Ok((status, note)) => answers.push(Answer {
@@ -123,7 +124,8 @@ impl Downloads {
     ) -> Option<(Machine, Batch)> {
         self.0.retain(|machine, (start, _)| wanted.get(machine).is_some_and(|range| range.start == *start));
         for (machine, range) in wanted {
-            let (client, range) = (clients.get(machine)?.clone(), range.clone());
+            let client = clients.get(machine)?.clone();
+            let range = range.clone();
             self.0.entry(machine.clone()).or_insert_with(|| (range.start, tokio::spawn(entries(client, range))));
         }
         if self.0.is_empty() || time_left.is_zero() {
@@ -151,7 +153,8 @@ impl From<ClientError> for Stop {
 /// Fetches one batch from the beginning of `range`.
 async fn entries(client: Client, range: Range<u64>) -> Batch {
     let range = range.start..range.end.min(range.start.saturating_add(BATCH_ENTRIES_MAX));
-    let (mut entries, mut bytes) = (Vec::new(), 0);
+    let mut entries = Vec::new();
+    let mut bytes = 0;
     let push = |entry: Vec<u8>| {
         bytes += entry.len();
         entries.push(entry);

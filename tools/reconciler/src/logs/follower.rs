@@ -151,8 +151,8 @@ impl Follower {
         batch: Batch,
         now: UnixMillis,
     ) -> anyhow::Result<()> {
-        let (Self { bundles, keys, departures, cursors, sources, .. }, Batch { entries, mut error }) =
-            (&mut *self, batch);
+        let Self { bundles, keys, departures, cursors, sources, .. } = &mut *self;
+        let Batch { entries, mut error } = batch;
         let Some((cursor, source)) = cursors.get_mut(machine).zip(sources.get_mut(machine)) else { return Ok(()) };
         let transaction = db.unchecked_transaction()?;
         // The batch may have been requested for an earlier checkpoint, of a log that has since been shortened.
@@ -207,7 +207,8 @@ fn conclude(
     keys: &BTreeSet<KeyName>,
     now: UnixMillis,
 ) -> anyhow::Result<Progress> {
-    let (id, node) = (machine.as_str(), machine.node());
+    let id = machine.as_str();
+    let node = machine.node();
     match cursor.compare(&source.checkpoint, &source.note, now) {
         Comparison::Restarted => return Ok(Progress::Reading),
         Comparison::Differs => {

@@ -216,7 +216,8 @@ impl Record {
     }
 
     fn jobs_under(&self, edition: Edition, intent: &Intent) -> Option<Jobs> {
-        let (chain, payload) = (&intent.chain, intent.payload());
+        let chain = &intent.chain;
+        let payload = intent.payload();
         let decoded = match (intent.payload_kind().ok()?, self) {
             (PayloadKind::Wallet(format), _) => {
                 let transaction = intent.transaction();

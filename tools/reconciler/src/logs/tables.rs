@@ -66,7 +66,8 @@ pub(crate) fn create_tables(db: &Connection) -> anyhow::Result<()> {
 /// none only at the end.
 pub(crate) fn requests_after(db: &Connection, after: RequestRow, limit: usize) -> anyhow::Result<Vec<SignedRequest>> {
     let mut select = db.prepare_cached("SELECT row FROM requests WHERE row > ? ORDER BY row LIMIT ?")?;
-    let (mut requests, mut bytes) = (Vec::new(), 0);
+    let mut requests = Vec::new();
+    let mut bytes = 0;
     for row in select.query_map([after.0, i64::try_from(limit).unwrap_or(i64::MAX)], |row| row.get(0))? {
         let request = request(db, RequestRow(row?))?;
         bytes += request.intent.content.len();
@@ -132,7 +133,8 @@ pub(crate) fn denials(db: &Connection, since: UnixMillis) -> anyhow::Result<Vec<
     )?;
     let denials = select.query_and_then([millis(since)], |row| {
         let (client, request, key, at): (String, String, String, i64) = row.try_into()?;
-        let (client, key) = (ClientId::parse(&client)?, KeyName::parse(&key)?);
+        let client = ClientId::parse(&client)?;
+        let key = KeyName::parse(&key)?;
         Ok(Denial { client, request, key, at: UnixMillis(at.cast_unsigned()) })
     })?;
     denials.collect()
@@ -182,7 +184,9 @@ pub(super) fn add_request(
     jobs: &Jobs,
     time: UnixMillis,
 ) -> anyhow::Result<()> {
-    let (tenant, id, kind) = (intent.tenant.as_str(), intent.request_id.to_string(), kind_name(intent));
+    let tenant = intent.tenant.as_str();
+    let id = intent.request_id.to_string();
+    let kind = kind_name(intent);
     let request = params![tenant, id, digest.0, intent.key.as_str(), intent.chain, kind, millis(time)];
     execute(db, "INSERT INTO requests VALUES (NULL, ?, ?, ?, ?, ?, ?, ?)", request)?;
     let row = db.last_insert_rowid();

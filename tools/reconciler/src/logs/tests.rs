@@ -23,7 +23,8 @@ fn assert_says(text: impl Into<Option<String>>, part: &str) {
 
 #[test]
 fn a_release_counts_once_without_a_completion() {
-    let (mut cluster, request) = (Cluster::new(), intent(1, "hot"));
+    let mut cluster = Cluster::new();
+    let request = intent(1, "hot");
     cluster.release(&request, &[0, 1]);
     cluster.log(ALL, received(&intent(2, "hot")));
     for up in [&[1, 2][..], ALL, ALL] {
@@ -63,7 +64,9 @@ fn one_node_cannot_explain_a_theft() {
 
 #[test]
 fn a_completion_is_a_finding_only_when_later_complete_logs_lack_its_certificate() {
-    let (mut cluster, honest, theft) = (Cluster::new(), intent(1, "hot"), intent(2, "hot"));
+    let mut cluster = Cluster::new();
+    let honest = intent(1, "hot");
+    let theft = intent(2, "hot");
     for request in [&honest, &theft] {
         cluster.log(&[2], received(request));
         cluster.log(&[2], completed(request, &signing_key(70), &request.content));
@@ -82,7 +85,8 @@ fn a_completion_is_a_finding_only_when_later_complete_logs_lack_its_certificate(
 
 #[test]
 fn an_hsm_signature_must_cover_a_clients_intent_and_needs_the_home_nodes_log() {
-    let (request, key) = (intent(1, "vault"), signing_key(80));
+    let request = intent(1, "vault");
+    let key = signing_key(80);
     let cases = [
         (received(&request), completed(&request, &key, &request.content), ""),
         (received(&request), completed(&request, &key, b"a theft"), "other signatures than were made"),
@@ -212,7 +216,8 @@ fn entries_that_do_not_hash_to_the_checkpoint_never_complete_a_log() {
     assert_ne!(follower.completeness(&name("hot"), EVER), Completeness::Complete);
     assert_says(cluster.findings(), "do not hash to its signed checkpoint");
 
-    let (mut follower, impostor) = (cluster.read(&[]), Node::new(0, 99));
+    let mut follower = cluster.read(&[]);
+    let impostor = Node::new(0, 99);
     assert_eq!(follower.add_checkpoint(&impostor.name, &impostor.checkpoint(), false), None);
 }
 
@@ -245,7 +250,8 @@ fn a_former_machines_log_counts_if_it_was_read_to_its_end_for_that_key() {
 
 #[test]
 fn a_key_that_is_watched_later_is_read_from_the_beginning() {
-    let (mut cluster, request) = (Cluster::new(), intent(1, "cold"));
+    let mut cluster = Cluster::new();
+    let request = intent(1, "cold");
     cluster.create_key("cold");
     cluster.release(&request, &[0, 1]);
     assert_says(cluster.incomplete("cold", ALL, EVER), "has the key's record");
@@ -273,7 +279,9 @@ fn a_bundle_needs_a_quorum_and_a_fork_is_a_finding() {
 
 #[test]
 fn denials_and_freezes_count_only_with_the_clients_signature() {
-    let (mut cluster, hot, client) = (Cluster::new(), name("hot"), ClientId::parse("payouts").unwrap());
+    let mut cluster = Cluster::new();
+    let hot = name("hot");
+    let client = ClientId::parse("payouts").unwrap();
     for (number, key, note) in [(1, signing_key(50), "finding real"), (2, signing_key(99), "finding forged")] {
         let denied = intent(number, "hot");
         let reason = Reason::PolicyDenied.as_str().into();
@@ -289,8 +297,10 @@ fn denials_and_freezes_count_only_with_the_clients_signature() {
         cluster.log(ALL, received_from(&denied, &key));
         cluster.log(ALL, decision);
 
-        let (scope, action) = (Scope::Key(hot.clone()), Action::Freeze);
-        let (kind, content) = (action.order_kind().unwrap(), FreezeSpec { scope: scope.clone() }.to_bytes());
+        let scope = Scope::Key(hot.clone());
+        let action = Action::Freeze;
+        let kind = action.order_kind().unwrap();
+        let content = FreezeSpec { scope: scope.clone() }.to_bytes();
         let request = Intent { action, kind, content, note: note.into(), ..intent(10 + number, "hot") };
         cluster.log(&[0], received_from(&request, &key));
         cluster.read(ALL);

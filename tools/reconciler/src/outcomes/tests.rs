@@ -15,7 +15,9 @@ fn take(db: &Connection, tenant: &str, position: &mut i64) -> Vec<Report> {
 
 #[test]
 fn each_change_is_reported_once_and_a_node_that_was_down_gets_only_the_last() {
-    let (db, mut up, mut down) = (state::in_memory(), 0, 0);
+    let db = state::in_memory();
+    let mut up = 0;
+    let mut down = 0;
     let request = state::add_request(&db, Digest([1; 32]), "eip155:1", "evm_transaction");
     let mut change = |settlement: Option<Settlement>| {
         state::settle(&db, request, settlement.as_ref()).unwrap();

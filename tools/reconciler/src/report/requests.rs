@@ -70,13 +70,15 @@ pub(super) fn each(
         "SELECT requests.row AS row, request_id, tenant, key, chain, kind, signed_ms, status, tx, block, detail
          FROM requests LEFT JOIN settlements ON request = requests.row ORDER BY requests.row",
     )?;
-    let (mut rows, mut counts) = (query.query([])?, Counts::default());
+    let mut rows = query.query([])?;
+    let mut counts = Counts::default();
     while let Some(row) = rows.next()? {
         let key = KeyName::parse(&row.get::<_, String>("key")?)?;
         if !report.keys.contains(&key) {
             continue;
         }
-        let (chain, kind): (String, String) = (row.get("chain")?, row.get("kind")?);
+        let chain: String = row.get("chain")?;
+        let kind: String = row.get("kind")?;
         let settlement = state::read_settlement(row)?;
         let (standing, reason) = standing(report, &key, &chain, &kind, settlement.as_ref().map(|s| s.status));
         *match standing {

@@ -10,7 +10,8 @@ fn hot() -> KeyName {
 }
 
 fn report(progress: Progress) -> Report {
-    let (id, coverage) = ("eip155:1".into(), Coverage::default());
+    let id = "eip155:1".into();
+    let coverage = Coverage::default();
     let (keys, bundle, incomplete, doubts, positions) = Default::default();
     Report {
         cluster: ClusterId::parse("test").unwrap(),

@@ -139,7 +139,8 @@ mod tests {
     #[test]
     fn other_files_are_refused_and_left_unchanged() {
         let dir = tempfile::tempdir().unwrap();
-        let (text, database) = (dir.path().join("text"), dir.path().join("database"));
+        let text = dir.path().join("text");
+        let database = dir.path().join("database");
         std::fs::write(&text, "state = 1\n".repeat(100)).unwrap();
         Connection::open(&database).unwrap().execute_batch("CREATE TABLE payments (id)").unwrap();
         for path in [text, database] {

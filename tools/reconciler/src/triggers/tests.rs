@@ -70,7 +70,8 @@ fn by_default_only_an_unexplained_transaction_freezes() {
 
 #[test]
 fn switching_to_freeze_affects_only_new_findings() {
-    let (db, watched) = (state::in_memory(), [key("cold"), key("hot")]);
+    let db = state::in_memory();
+    let watched = [key("cold"), key("hot")];
     let old = record(&db, FindingKind::Audit, "old");
     fire(&db, &Triggers::default(), &watched).unwrap();
     let new = record(&db, FindingKind::Audit, "new");

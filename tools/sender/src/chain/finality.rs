@@ -95,7 +95,8 @@ impl FinalBlocks<'_> {
                 return Ok(None);
             };
             if let Some((other, earlier)) = &agreed {
-                let (name, (from, nonce)) = (endpoint.name(), slot.key());
+                let name = endpoint.name();
+                let (from, nonce) = slot.key();
                 ensure!(
                     *earlier == usage,
                     "endpoints {other} and {name} disagree about nonce {nonce} of {from}; remove the faulty one from `rpc`"
@@ -132,7 +133,8 @@ fn usage(endpoint: &Endpoint, final_block: u64, slot: &Slot, bounds: &mut Bounds
         Search::Absent | Search::Unfinished => return Ok(None),
     };
     let receipt = receipt(endpoint, transaction.hash.0)?.with_context(|| {
-        let (name, hash) = (endpoint.name(), transaction.hash.0);
+        let name = endpoint.name();
+        let hash = transaction.hash.0;
         format!("endpoint {name} has no receipt of the final transaction {hash}; wait for it, or replace it in `rpc`")
     })?;
     let is_own = slot.signed().any(|version| version.hash() == Some(transaction.hash.0));
@@ -206,7 +208,8 @@ impl Receipt {
         // An endpoint may still serve the receipt from a block that a reorganisation has replaced.
         let block: Header = endpoint.call("eth_getBlockByNumber", json!([self.block_number, false]))?;
         let transfers = self.logs.iter().filter_map(|log| log.transfer_from(from)).collect();
-        let (has_succeeded, emitters) = (self.status.0 == 1, self.logs.iter().map(|log| log.address.0).collect());
+        let has_succeeded = self.status.0 == 1;
+        let emitters = self.logs.iter().map(|log| log.address.0).collect();
         let executed = Executed { inclusion: self.inclusion(), call, has_succeeded, transfers, emitters };
         Ok((block.hash == self.block_hash).then_some(Usage::Transaction(executed)))
     }

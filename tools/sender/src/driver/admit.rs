@@ -89,7 +89,8 @@ impl Driver<'_> {
         let payments = payments.collect::<anyhow::Result<Vec<_>>>()?;
         let requests = self.runtime.block_on(join_all(payments.iter().map(|p| self.cluster.next_request(p))));
         for (mut payment, request) in payments.into_iter().zip(requests) {
-            let (row, before) = (payment.row, payment.progress.clone());
+            let row = payment.row;
+            let before = payment.progress.clone();
             // This comes first, so that a payment whose check keeps failing does not hold up the others.
             let was_postponed = self.postponed.insert(row, Instant::now()).is_some();
             let plan = request.map_err(anyhow::Error::from).and_then(|request| self.plan(view, &mut payment, request));
@@ -168,7 +169,8 @@ impl Driver<'_> {
 
     /// Plans a payment that is not in the outbox, and changes nothing.
     pub(crate) fn preview(&mut self, payment: &mut Payment) -> anyhow::Result<Plan> {
-        let (chain, request) = (self.chain, self.runtime.block_on(self.cluster.next_request(payment))?);
+        let chain = self.chain;
+        let request = self.runtime.block_on(self.cluster.next_request(payment))?;
         self.plan(&chain.view()?, payment, request)
     }
 
@@ -192,7 +194,8 @@ impl Driver<'_> {
             }
             payment.progress.needs_approval = true;
         }
-        let (mut wait, mut end) = (None, None);
+        let mut wait = None;
+        let mut end = None;
         for path in &config.approval_paths {
             let plan = self.offer(view, payment, index, path).map(|offer| offer.map_or(Plan::Full, Offer::into_plan));
             match plan.or_else(Plan::after_error)? {
@@ -313,7 +316,8 @@ impl Driver<'_> {
         place: &Place,
         draft: &Draft,
     ) -> anyhow::Result<Option<Plan>> {
-        let (from, mut plan) = (place.from.0, None);
+        let from = place.from.0;
+        let mut plan = None;
         for token in draft.transfer.token.map(Some).into_iter().chain([None]) {
             let Some(balance) = view.balance(from, token)? else {
                 let detail = "The token's contract does not exist on this chain. Correct the bundle's assets.toml.";

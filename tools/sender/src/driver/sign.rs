@@ -36,11 +36,13 @@ impl Driver<'_> {
             return Ok(());
         };
         let is_first = slot.owner.is_some() && slot.signed().next().is_none();
-        (slot.pace.sign_at, slot.pace.notice) = (Some(Instant::now() + self.config.interval), None);
+        slot.pace.sign_at = Some(Instant::now() + self.config.interval);
+        slot.pace.notice = None;
         match answer {
             Answer::Signed(raw) => {
                 slot.set_signature(Signature::Signed { raw: Text(raw), at_ms: now().0, is_sent: false });
-                (slot.pace, self.has_advanced) = (Pace::default(), true);
+                slot.pace = Pace::default();
+                self.has_advanced = true;
                 return self.save("signed", slot, None);
             }
             Answer::Lapsed => return self.abandon(slot, None),

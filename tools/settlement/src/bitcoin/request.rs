@@ -59,7 +59,8 @@ fn decode(wallet: &Wallet, intent: &Intent) -> Option<Decoded> {
     let Some(format) = intent.wallet_format() else {
         return tally_chains::decode(intent.payload_kind().ok()?, wallet.scheme, &intent.chain, intent.payload()).ok();
     };
-    let (wallet, content) = (Wallet { account: intent.path.clone(), ..wallet.clone() }, intent.transaction());
+    let wallet = Wallet { account: intent.path.clone(), ..wallet.clone() };
+    let content = intent.transaction();
     let receiving = content.as_ref().map_or(&[][..], |content| content.receiving_paths());
     (Edition::Two.number()..=Edition::NEWEST.number()).rev().filter_map(Edition::from_number).find_map(|edition| {
         wallet.decode_with_receivers(edition, format, &intent.chain, intent.payload(), receiving).ok()

@@ -47,11 +47,13 @@ impl Transaction {
     /// # Errors
     /// The first error of `owners`.
     pub fn inputs<K, E>(&self, mut owners: impl FnMut(&[u8]) -> Result<Vec<K>, E>) -> Result<Vec<Input<'_, K>>, E> {
-        let (cache, secp) = (SighashCache::new(&self.tx), Secp256k1::verification_only());
+        let cache = SighashCache::new(&self.tx);
+        let secp = Secp256k1::verification_only();
         let mut verifier = Verifier { cache, secp, spent: &self.spent };
         let mut inputs = Vec::new();
         for (index, (input, spent)) in self.tx.input.iter().zip(&self.spent).enumerate() {
-            let (script, spend) = (&spent.script_pubkey, Spend::new(index, input, spent));
+            let script = &spent.script_pubkey;
+            let spend = Spend::new(index, input, spent);
             let mut keys = Vec::new();
             let sole_owners = owners(script.as_bytes())?;
             if !sole_owners.is_empty() {
@@ -114,7 +116,8 @@ impl Verifier<'_> {
             _ => return None,
         };
         let digest = self.cache.taproot_signature_hash(index, &Prevouts::All(self.spent), annex, None, kind).ok()?;
-        let (digest, signature) = (digest.to_byte_array(), schnorr::Signature::from_slice(signature).ok()?);
+        let digest = digest.to_byte_array();
+        let signature = schnorr::Signature::from_slice(signature).ok()?;
         self.secp.verify_schnorr(&signature, &Message::from_digest(digest), &key).ok().map(|()| Digest(digest))
     }
 
@@ -146,7 +149,8 @@ impl Verifier<'_> {
     /// BIP-143. Consensus accepts any byte as the hash type, and hashes that byte. The `bitcoin` crate writes the
     /// nearest standard type instead, so the last field is replaced.
     fn segwit_digest(&mut self, index: usize, script_code: &Script, value: Amount, kind: u32) -> Option<[u8; 32]> {
-        let (mut data, standard) = (Vec::new(), EcdsaSighashType::from_consensus(kind));
+        let mut data = Vec::new();
+        let standard = EcdsaSighashType::from_consensus(kind);
         self.cache.segwit_v0_encode_signing_data_to(&mut data, index, script_code, value, standard).ok()?;
         *data.last_chunk_mut()? = kind.to_le_bytes();
         Some(sha256d::Hash::hash(&data).to_byte_array())

@@ -62,7 +62,8 @@ pub(super) fn may_match(a: &str, b: &str) -> bool {
         return a.may_match(&b);
     }
     let ends = |iban: &str, number: &str| is_iban(iban) && number.len() >= NUMBER_MIN_CHARS && iban.ends_with(number);
-    let (a_number, b_number) = (number(a), number(b));
+    let a_number = number(a);
+    let b_number = number(b);
     (!a_number.is_empty() && a_number == b_number) || ends(a, &b_number) || ends(b, &a_number)
 }
 

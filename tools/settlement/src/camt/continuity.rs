@@ -25,7 +25,9 @@ pub fn continuity(spans: &[Span], total: i128) -> Option<Continuity> {
     let mut spans: Vec<_> = spans.iter().collect();
     spans.sort_by_key(|span| (span.from, Reverse(span.to), span.sequence, &span.created, &span.id));
     let first = *spans.first()?;
-    let (mut end, mut periods, mut doubts) = (first, vec![(first.from, first.to)], Vec::new());
+    let mut end = first;
+    let mut periods = vec![(first.from, first.to)];
+    let mut doubts = Vec::new();
     // Statements that share a day may overlap, so a break between them counts only if the total is wrong too.
     let mut same_day_break = None;
     for span in spans.iter().skip(1) {

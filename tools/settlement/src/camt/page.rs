@@ -62,7 +62,8 @@ pub fn read(content: &[u8]) -> Result<Vec<Page>, BadStatement> {
     let mut pages = Vec::new();
     for message in xml::messages(content)? {
         message.required("Stmt")?;
-        let (pagination, created) = (message.at("GrpHdr/MsgPgntn"), message.text_at("GrpHdr/CreDtTm"));
+        let pagination = message.at("GrpHdr/MsgPgntn");
+        let created = message.text_at("GrpHdr/CreDtTm");
         for statement in message.all("Stmt") {
             pages.push(page(statement, pagination, created)?);
         }

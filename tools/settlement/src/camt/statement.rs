@@ -59,7 +59,8 @@ impl Statement {
     pub fn assemble(pages: &[Page]) -> Option<Self> {
         let mut pages: Vec<_> = pages.iter().collect();
         pages.sort_by_key(|page| page.number);
-        let (first, last) = (*pages.first()?, *pages.last()?);
+        let first = *pages.first()?;
+        let last = *pages.last()?;
         let closing = last.closing.as_ref()?;
         let mut entries: Vec<_> = pages.iter().flat_map(|page| &page.entries).collect();
         let sum: i128 = entries.iter().map(|entry| entry.amount.units).sum();
@@ -109,7 +110,8 @@ fn identify(account: &str, span: &Span, entries: &[&BookedEntry]) -> Vec<(Entry,
         let occurrence = seen.entry(content.clone()).or_default();
         *occurrence += 1;
         let id = fingerprint(&(account, content, *occurrence, entry.reference.is_none().then_some(start)));
-        let (amount, reference) = (entry.amount.clone(), entry.reference.clone().unwrap_or_default());
+        let amount = entry.amount.clone();
+        let reference = entry.reference.clone().unwrap_or_default();
         identified.push((Entry { day, id, account: account.into(), amount, reference }, entry.bookings.clone()));
     }
     identified

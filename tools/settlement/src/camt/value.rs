@@ -46,7 +46,8 @@ impl Money {
     /// The amount without its currency, such as `-1234.50`.
     pub fn number(&self) -> String {
         let usual = Currency::parse(&self.currency).map_or(2, |currency| usize::from(currency.decimals()));
-        let (units, one) = (self.units.unsigned_abs(), 10u128.pow(DECIMALS.into()));
+        let units = self.units.unsigned_abs();
+        let one = 10u128.pow(DECIMALS.into());
         let fraction = format!("{:01$}", units % one, usize::from(DECIMALS));
         let sign = if self.units < 0 { "-" } else { "" };
         format!("{sign}{}.{:0<usual$}", units / one, fraction.trim_end_matches('0')).trim_end_matches('.').into()
@@ -63,7 +64,9 @@ fn units(text: &str) -> Option<i128> {
     let text = text.strip_prefix('+').unwrap_or(text);
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let has_digits = !(whole.is_empty() && fraction.is_empty());
-    let (whole, fraction, decimals) = (whole.trim_start_matches('0'), fraction.trim_end_matches('0'), DECIMALS.into());
+    let whole = whole.trim_start_matches('0');
+    let fraction = fraction.trim_end_matches('0');
+    let decimals = DECIMALS.into();
     let fits = whole.len() <= DIGITS_MAX && fraction.len() <= decimals;
     let is_valid = has_digits && fits && whole.bytes().chain(fraction.bytes()).all(|b| b.is_ascii_digit());
     is_valid.then(|| format!("{whole}{fraction:0<decimals$}").parse().ok()).flatten()

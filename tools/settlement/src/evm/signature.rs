@@ -69,20 +69,24 @@ pub(super) fn transaction(tx: &Value) -> Result<Signed, Unverifiable> {
     if kind > STANDARD_TYPE_MAX {
         return Err(Unverifiable::Type(kind));
     }
-    let (nonce, gas_limit, value) = (number(tx, "nonce")?, number(tx, "gas")?, number(tx, "value")?);
+    let nonce = number(tx, "nonce")?;
+    let gas_limit = number(tx, "gas")?;
+    let value = number(tx, "value")?;
     let input: Bytes = bytes(tx, "input")?;
     let to = if has(tx, "to") { TxKind::Call(bytes(tx, "to")?) } else { TxKind::Create };
     if kind == 0 {
-        let (chain_id, gas_price) = (legacy_chain_id(tx)?, number(tx, "gasPrice")?);
+        let chain_id = legacy_chain_id(tx)?;
+        let gas_price = number(tx, "gasPrice")?;
         return recover(tx, &TxLegacy { chain_id, nonce, gas_price, gas_limit, to, value, input });
     }
-    let (chain_id, access_list) = (number(tx, "chainId")?, AccessList(json::list(tx, "accessList", access_item)?));
+    let chain_id = number(tx, "chainId")?;
+    let access_list = AccessList(json::list(tx, "accessList", access_item)?);
     if kind == 1 {
         let gas_price = number(tx, "gasPrice")?;
         return recover(tx, &TxEip2930 { chain_id, nonce, gas_price, gas_limit, to, value, access_list, input });
     }
-    let (max_fee_per_gas, max_priority_fee_per_gas) =
-        (number(tx, "maxFeePerGas")?, number(tx, "maxPriorityFeePerGas")?);
+    let max_fee_per_gas = number(tx, "maxFeePerGas")?;
+    let max_priority_fee_per_gas = number(tx, "maxPriorityFeePerGas")?;
     let fields = TxEip1559 {
         chain_id,
         nonce,
@@ -185,14 +189,16 @@ fn recover<T: SignableTransaction<Signature> + RlpEcdsaEncodableTx>(
     };
     // Anybody can turn a signature into its twin with a high s. The transaction is known by the hash of the low form.
     let signature = Signature::new(number(tx, "r")?, number(tx, "s")?, is_odd).normalized_s();
-    let (digest, nonce) = (fields.signature_hash(), fields.nonce());
+    let digest = fields.signature_hash();
+    let nonce = fields.nonce();
     let target = fields.to().map_or_else(|| "a new contract".into(), |to| to.to_string());
     let call = transferCall::abi_decode(fields.input()).ok().filter(|_| fields.value().is_zero());
     let transfer = call.zip(fields.to()).map(|(transferCall { to, amount }, token)| Transfer { token, to, amount });
     let effect = match transfer {
         Some(Transfer { token, to, amount }) => format!("{amount} units of the token {token} to {to}"),
         None => {
-            let (coins, bytes) = (format_trimmed(fields.value(), NATIVE_DECIMALS), fields.input().len());
+            let coins = format_trimmed(fields.value(), NATIVE_DECIMALS);
+            let bytes = fields.input().len();
             let data = if bytes == 0 { String::new() } else { format!(" and {bytes} bytes of data") };
             format!("{coins} of the native coin{data} to {target}")
         }
@@ -211,7 +217,8 @@ fn recover<T: SignableTransaction<Signature> + RlpEcdsaEncodableTx>(
 }
 
 pub(super) fn signer(digest: B256, signature: &Signature) -> Option<Address> {
-    let (r, s) = (signature.r().to_be_bytes::<32>(), signature.s().to_be_bytes::<32>());
+    let r = signature.r().to_be_bytes::<32>();
+    let s = signature.s().to_be_bytes::<32>();
     let scalars = k256::ecdsa::Signature::from_scalars(r, s).ok()?;
     let key = VerifyingKey::recover_from_prehash(&digest.0, &scalars, RecoveryId::new(signature.v(), false)).ok()?;
     Some(Address::from_raw_public_key(key.to_sec1_point(false).as_bytes().get(1..)?))

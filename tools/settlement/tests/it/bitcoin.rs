@@ -56,7 +56,8 @@ impl Spend {
         if !is_segwit {
             return Digest(cache.legacy_signature_hash(1, code, kind.into()).unwrap().to_byte_array());
         }
-        let (mut data, standard) = (Vec::new(), EcdsaSighashType::from_consensus(kind.into()));
+        let mut data = Vec::new();
+        let standard = EcdsaSighashType::from_consensus(kind.into());
         cache.segwit_v0_encode_signing_data_to(&mut data, 1, code, self.spent[1].value, standard).unwrap();
         data.splice(data.len() - 4.., [kind, 0, 0, 0]);
         Digest(sha256d::Hash::hash(&data).to_byte_array())
@@ -78,9 +79,11 @@ impl Spend {
             script_pubkey_len: script_pubkey.len() as u32,
             value: value.to_sat() as i64,
         };
-        let (utxos, coin) = (self.spent.iter().map(utxo).collect::<Vec<_>>(), &self.spent[1]);
+        let utxos = self.spent.iter().map(utxo).collect::<Vec<_>>();
+        let coin = &self.spent[1];
         let rules = bitcoinconsensus::VERIFY_ALL_PRE_TAPROOT | bitcoinconsensus::VERIFY_TAPROOT;
-        let (script, raw) = (coin.script_pubkey.as_bytes(), serialize(&self.tx));
+        let script = coin.script_pubkey.as_bytes();
+        let raw = serialize(&self.tx);
         bitcoinconsensus::verify_with_flags(script, coin.value.to_sat(), &raw, Some(&utxos), 1, rules).is_ok()
     }
 
@@ -112,7 +115,8 @@ fn single(
     kind: u8,
     change: fn(ecdsa::Signature) -> ecdsa::Signature,
 ) -> (Spend, Digest) {
-    let (key, is_segwit) = (public(OURS), address != AddressType::P2pkh);
+    let key = public(OURS);
+    let is_segwit = address != AddressType::P2pkh;
     let mut spend = Spend::new(address.script(&key), outputs);
     let digest = spend.digest(&AddressType::P2pkh.script(&key), is_segwit, kind);
     let redeem = (address == AddressType::P2shP2wpkh).then(|| AddressType::P2wpkh.script(&key));
@@ -209,7 +213,8 @@ fn taproot_key_path_with_every_hash_type_an_annex_and_a_tree() {
         for kind in [0, 1, 2, 3, 0x81, 0x82, 0x83] {
             let script = ScriptBuf::new_p2tr(&secp, public(OURS).x_only_public_key().0, tree);
             let mut spend = Spend::new(script.clone(), 2);
-            let (all, hash_type) = (Prevouts::All(&spend.spent), TapSighashType::from_consensus_u8(kind).unwrap());
+            let all = Prevouts::All(&spend.spent);
+            let hash_type = TapSighashType::from_consensus_u8(kind).unwrap();
             let parsed_annex = annex.map(|annex| Annex::new(annex).unwrap());
             let digest = SighashCache::new(&spend.tx).taproot_signature_hash(1, &all, parsed_annex, None, hash_type);
             let digest = digest.unwrap().to_byte_array();

@@ -58,7 +58,8 @@ fn every_type_yields_its_sender_and_its_hash() {
 #[test]
 fn a_high_s_is_the_same_signature() {
     for (chain, tx) in samples() {
-        let (v, one) = (number(&tx, "v"), U256::from(1));
+        let v = number(&tx, "v");
+        let one = U256::from(1);
         let other_v = if v <= one { v ^ one } else { ((v - one) ^ one) + one };
         let twin = changed(&tx, "s", format!("{:#x}", CURVE_ORDER - number(&tx, "s")));
         assert_eq!(shown(chain, &changed(&twin, "v", format!("{other_v:#x}"))), shown(chain, &tx));
@@ -123,7 +124,8 @@ fn children_have_the_addresses_that_nodes_derive() {
 
 #[test]
 fn a_token_payment_has_failed_only_if_nothing_has_moved() {
-    let (token, to) = (Address::repeat_byte(1), Address::repeat_byte(2));
+    let token = Address::repeat_byte(1);
+    let to = Address::repeat_byte(2);
     let payload = eip1559_unsigned(&Eip1559 {
         chain_id: 1,
         nonce: 4,

@@ -11,15 +11,18 @@ pub fn render(source: &str) -> anyhow::Result<String> {
 
 fn section(source: &str, name: &str, prefix: &str, heading: &str) -> anyhow::Result<String> {
     let all_have_defaults = struct_attributes(source, name).contains("default");
-    let (mut rows, mut subsections) = (Vec::new(), String::new());
-    let (mut comment, mut attributes) = (String::new(), String::new());
+    let mut rows = Vec::new();
+    let mut subsections = String::new();
+    let mut comment = String::new();
+    let mut attributes = String::new();
     for line in block_lines(source, &format!("pub struct {name} {{"))? {
         if let Some(text) = line.strip_prefix("///") {
             comment += &text.replace("[`", "`").replace("`]", "`");
         } else if line.starts_with("#[") {
             attributes += line;
         } else if !line.starts_with("//") {
-            let (comment, attributes) = (std::mem::take(&mut comment), std::mem::take(&mut attributes));
+            let comment = std::mem::take(&mut comment);
+            let attributes = std::mem::take(&mut attributes);
             if attributes.contains("serde(skip)") {
                 continue;
             }

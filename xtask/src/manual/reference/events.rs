@@ -9,7 +9,8 @@ use super::{link, table};
 /// Renders the envelope, the event types, and the definitions that they share.
 pub fn render(schema: &str) -> anyhow::Result<String> {
     let schema: Value = schema.parse()?;
-    let (mut types, mut shared) = (String::new(), String::new());
+    let mut types = String::new();
+    let mut shared = String::new();
     for (name, definition) in members(&schema, "$defs") {
         // An event type is named FAMILY.NAME.
         let text = if name.contains('.') { &mut types } else { &mut shared };

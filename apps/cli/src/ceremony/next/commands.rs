@@ -71,7 +71,9 @@ impl<'a> Commands<'a> {
     }
 
     pub fn repeat(&self, task: &Task, administrator: &Person) -> String {
-        let (dir, id, name) = (&self.dir, &task.step.id, &task.holder.name);
+        let dir = &self.dir;
+        let id = &task.step.id;
+        let name = &task.holder.name;
         format!(
             "tally ceremony except {dir} --repeat {id} --person {name} --reason 'REASON' {}",
             self.key(administrator)
@@ -89,7 +91,8 @@ impl<'a> Commands<'a> {
     pub fn audit(&self) -> Vec<String> {
         let (logs, bundle) =
             self.stage.as_ref().map_or_else(|| (self.beside("logs"), "BUNDLE".into()), Stage::logs_and_bundle);
-        let (dir, mode) = (&self.dir, if self.run.mode == Mode::Rehearsal { " --rehearsal" } else { "" });
+        let dir = &self.dir;
+        let mode = if self.run.mode == Mode::Rehearsal { " --rehearsal" } else { "" };
         vec![
             format!("tally audit export --out {logs}{}", self.profile()),
             format!("tally ceremony verify {dir} --logs {logs} --bundle {bundle}{mode}"),
@@ -178,11 +181,14 @@ impl<'a> Commands<'a> {
 
     /// The preparing command and the input file of a step of an import.
     fn import_input(&self, task: &Task) -> (Option<String>, Option<String>) {
-        let (request, split) = (self.import_file(StepType::ImportRequest), self.import_file(StepType::Split));
+        let request = self.import_file(StepType::ImportRequest);
+        let split = self.import_file(StepType::Split);
         let KeySpec { scheme, threshold, purpose } = self.run.script.key;
         match task.step.kind {
             StepType::ImportRequest => {
-                let (name, t, profile) = (&self.run.opening.body.key, threshold.t(), self.profile());
+                let name = &self.run.opening.body.key;
+                let t = threshold.t();
+                let profile = self.profile();
                 let options = format!("--scheme {scheme} --purpose {purpose} --threshold {t} --out {request}{profile}");
                 (Some(format!("tally key import-request {name} {options}")), Some(request))
             }

@@ -96,7 +96,8 @@ struct DrillCheck {
 
 pub fn drill(run: &Run, task: &Task, path: &Path) -> anyhow::Result<Outcome> {
     let (drill, report): (Drill, _) = report(path, "tally-recover drill")?;
-    let (key, opening) = (run.key().context("the run has no key")?, &run.opening.body);
+    let key = run.key().context("the run has no key")?;
+    let opening = &run.opening.body;
     let is_own = drill.cluster == opening.cluster && task.seat.node.as_ref() == Some(&drill.node);
     ensure!(is_own, in_file(path, format_args!("this is a drill of {} in cluster {}", drill.node, drill.cluster)));
     ensure!(

@@ -24,7 +24,8 @@ const BACKUP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Reads the one-time key at the endpoint that the operator names. Any other node could answer in this node's name.
 pub async fn one_time_key(run: &Run, task: &Task, profile: &ProfileArg, url: Option<&str>) -> anyhow::Result<Outcome> {
-    let (node, opening) = (task.seat.node.as_ref().context("the step has no node")?, &run.opening.body);
+    let node = task.seat.node.as_ref().context("the step has no node")?;
+    let opening = &run.opening.body;
     let client = cluster::client(profile, run)?;
     let index = url.and_then(|url| client.endpoints().position(|endpoint| endpoint == url.trim_end_matches('/')));
     let own_node = index.and_then(|index| client.pinned(index)).ok_or_else(|| {
@@ -55,7 +56,8 @@ pub async fn key(
     split: Option<&SplitFile>,
 ) -> anyhow::Result<Outcome> {
     let run = performance.folder.run.clone();
-    let (client, name) = (cluster::client(profile, &run)?, &run.opening.body.key);
+    let client = cluster::client(profile, &run)?;
+    let name = &run.opening.body.key;
     let endpoints = cluster::endpoints(&client).await;
     if let Some(details) = cluster::certified_key(&endpoints, &run).await? {
         return key_outcome(details);
@@ -103,7 +105,8 @@ fn key_outcome(KeyDetails { key, record, .. }: KeyDetails) -> anyhow::Result<Out
 fn check_machines(run: &Run, endpoints: &[Endpoint]) -> anyhow::Result<()> {
     for node in &run.opening.body.nodes {
         let status = &cluster::of_node(endpoints, node)?.status;
-        let (program, pinned) = (status.program_sha256.map(HexDigest), &run.script.tallyd);
+        let program = status.program_sha256.map(HexDigest);
+        let pinned = &run.script.tallyd;
         let running = program.map_or_else(
             || "a tallyd that started before bundle edition 3".into(),
             |digest| format!("tallyd {digest}"),
@@ -131,7 +134,8 @@ fn check_machines(run: &Run, endpoints: &[Endpoint]) -> anyhow::Result<()> {
 
 /// Waits until each holder reports that it has backed up the key's share and certificate.
 pub async fn backup(run: &Run, profile: &ProfileArg) -> anyhow::Result<Outcome> {
-    let (name, deadline) = (&run.opening.body.key, Instant::now() + BACKUP_WAIT);
+    let name = &run.opening.body.key;
+    let deadline = Instant::now() + BACKUP_WAIT;
     let endpoints = cluster::endpoints(&cluster::client(profile, run)?).await;
     let _progress = Progress::start("waiting for the backups", None);
     for node in &run.opening.body.nodes {
@@ -154,7 +158,8 @@ pub async fn backup(run: &Run, profile: &ProfileArg) -> anyhow::Result<Outcome> 
 
 /// Has the key sign its trial message. Sending the saved request again returns the same signature.
 pub async fn trial(performance: &mut Performance<'_>, profile: &ProfileArg) -> anyhow::Result<Outcome> {
-    let (client, opening) = (cluster::client(profile, &performance.folder.run)?, &performance.folder.run.opening.body);
+    let client = cluster::client(profile, &performance.folder.run)?;
+    let opening = &performance.folder.run.opening.body;
     let params = RequestParams::sign_trial(opening.key.clone(), opening.run.0);
     let intent = saved_intent(performance, &client, params).await?;
     match client.sign(&intent).await {
@@ -184,7 +189,8 @@ async fn saved_intent(
         performance.task.saved_intents().filter_map(|bytes| SignedIntent::from_bytes(bytes, client.profile()).ok());
     // A record in the folder must not be able to make this client send some other request of its own.
     let is_usable = |saved: &SignedIntent| {
-        let (old, new) = (saved.intent(), fresh.intent());
+        let old = saved.intent();
+        let new = fresh.intent();
         old.expires_at > clock::now()
             && (&old.key, old.action, &old.content, &old.note) == (&new.key, new.action, &new.content, &new.note)
     };

@@ -72,8 +72,9 @@ impl Prover {
 fn example(env: &Env) -> Counterexample {
     let request = &env.request;
     let uid_text = |uid: Option<&cedar_policy::EntityUid>| uid.map(ToString::to_string).unwrap_or_default();
-    let (principal, action, resource) =
-        (uid_text(request.principal()), uid_text(request.action()), uid_text(request.resource()));
+    let principal = uid_text(request.principal());
+    let action = uid_text(request.action());
+    let resource = uid_text(request.resource());
     let mut lines = vec![format!("{principal} requests {action} with {resource}")];
     lines.extend(request.context().map(|context| format!("context {context}")));
     for entity in env.entities.iter() {

@@ -20,7 +20,8 @@ impl Sign {
         if self.out.as_ref().is_some_and(|out| absolute(out).ok() == absolute(first_out).ok()) {
             return Err(UsageError("--split and --out must name different files".into()).into());
         }
-        let (active, draft) = (read::load(previous)?, read::load(&self.dir)?);
+        let active = read::load(previous)?;
+        let draft = read::load(&self.dir)?;
         let plan = Plan::new(active.source(), draft.source());
         let Some(pair) = &plan.split.pair else {
             let why = "nothing was signed: no change would take effect sooner in a separate bundle, so omit --split";
@@ -87,8 +88,10 @@ struct Part {
 
 impl Part {
     fn new(signed: &SignedBundle, admins: &Admins) -> anyhow::Result<Self> {
-        let (header, digest) = (signed.header(), signed.digest().to_string());
-        let (names, needed) = (Vec::from_iter(signed.signers(admins)?), admins.needed().unwrap_or(1));
+        let header = signed.header();
+        let digest = signed.digest().to_string();
+        let names = Vec::from_iter(signed.signers(admins)?);
+        let needed = admins.needed().unwrap_or(1);
         let signers = if names.is_empty() { "nobody".into() } else { names.join(", ") };
         let mut lines = vec![field("bundle", &digest), field("version", header.version)];
         lines.extend(show::header_lines(header));

@@ -45,7 +45,8 @@ async fn check_edition(nodes: &[Client], bundle: &Bundle) -> anyhow::Result<Opti
             .collect::<Vec<_>>()
             .join(", ")
     };
-    let (outdated, unknown) = (names_with(Some(false)), names_with(None));
+    let outdated = names_with(Some(false));
+    let unknown = names_with(None);
     anyhow::ensure!(
         outdated.is_empty(),
         "nothing was signed: {outdated} cannot read bundle edition {edition}; update them first"

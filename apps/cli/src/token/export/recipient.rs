@@ -64,7 +64,8 @@ impl Recipient {
         let exponent = u32::from_str_radix(exponent, 16).map_err(|_| refuse("the RSA exponent is too large".into()))?;
         let expires = [primary.expires, key.expires].into_iter().flatten().min();
         let time = |seconds: u64| UnixMillis(seconds.saturating_mul(1_000)).to_string();
-        let (created, expires) = (time(key.created), expires.map(time));
+        let created = time(key.created);
+        let expires = expires.map(time);
         let mut lines = vec![
             format!("# Confirm the fingerprint of the primary key with the recipient: {}", primary.fingerprint),
             "[[recipient]]".into(),

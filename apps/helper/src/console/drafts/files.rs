@@ -26,7 +26,8 @@ pub fn all(active: &Bundle) -> Vec<StoredDraft> {
     let load_if_live = |file: std::fs::DirEntry| {
         let signed = SignedBundle::from_bytes(&std::fs::read(file.path()).ok()?).ok()?;
         let is_valid = signed.header().validity.is_some_and(|valid| now() < valid.not_after);
-        let (is_live, digest) = (is_valid && signed.header().version > active.version(), signed.digest());
+        let is_live = is_valid && signed.header().version > active.version();
+        let digest = signed.digest();
         if !is_live {
             remove(digest);
         }

@@ -96,7 +96,8 @@ impl LoadedDraft {
 
     /// Describes the draft's changes to the `active` bundle. Its own predecessor may be a first bundle in between.
     fn describe(&self, console: &Console, active: &Bundle, previous: &Bundle) -> ApiResult<Box<Checked>> {
-        let (draft, header) = (&self.bundle, self.signed.header());
+        let draft = &self.bundle;
+        let header = self.signed.header();
         let review = Review::of_draft(Some(previous), draft, &self.files);
         // The review reports cases that cannot be read.
         let cases = Case::load_all(draft, &self.files).unwrap_or_default();

@@ -49,7 +49,8 @@ pub struct Addresses<'a> {
 impl Addresses<'_> {
     /// The addresses at the treasury paths and the root, the main path first.
     pub fn declared(&self) -> Vec<PathAddresses> {
-        let (mut paths, treasury) = (vec![self.main_path()], self.treasury());
+        let mut paths = vec![self.main_path()];
+        let treasury = self.treasury();
         let receiving = self.first_bitcoin_path().filter(|_| treasury.is_empty());
         for path in treasury.into_iter().take(TREASURY_PATHS_MAX).chain([DerivationPath::default()]).chain(receiving) {
             if !paths.contains(&path) {

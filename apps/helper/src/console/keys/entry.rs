@@ -83,7 +83,8 @@ impl Key {
     pub fn wallet(&self) -> Option<Wallet> {
         let (purpose, wallet) = match &self.record {
             Record::Threshold(record) => {
-                let (public_key, chain_code) = (record.public_key.clone(), Some(record.chain_code));
+                let public_key = record.public_key.clone();
+                let chain_code = Some(record.chain_code);
                 let account = DerivationPath::default();
                 (record.purpose, Wallet { scheme: record.scheme, public_key, chain_code, account })
             }

@@ -84,7 +84,8 @@ pub fn of_proposal(console: &Console, proposed: Digest, user: &ConsoleUser) -> A
     let comparison = remembered_comparison(console, &user.bundle, proposed)?;
     let reads_policy = user.access.can_open(Screen::Rules);
     let sees_all = reads_policy || comparison.tenants.iter().all(|tenant| user.sees_whole_tenant(tenant));
-    let (mut shown, mut hidden) = (Vec::new(), Hidden::default());
+    let mut shown = Vec::new();
+    let mut hidden = Hidden::default();
     for change in &comparison.changes {
         if sees_all || change.audience.iter().any(|tenant| user.sees_whole_tenant(tenant)) {
             let change = change.shown.clone();
@@ -120,7 +121,8 @@ fn remembered_comparison(console: &Console, active: &Bundle, proposed: Digest) -
 fn compare(console: &Console, active: &Bundle, next: &Bundle) -> ApiResult<Comparison> {
     let owners = console.node.call_blocking(ListKeyTenants)?;
     let tenant_of = |name: &str| owners.get(&KeyName::parse(name).ok()?).cloned();
-    let (found, audiences) = (changes(active, next), Audiences::new(active, next, &tenant_of));
+    let found = changes(active, next);
+    let audiences = Audiences::new(active, next, &tenant_of);
     let described = |change: &Change| Described {
         shown: show(change, active, next),
         audience: audiences.of_change(change),
@@ -140,7 +142,9 @@ fn returning(
     next: &Bundle,
     tenant_of: &dyn Fn(&str) -> Option<Tenant>,
 ) -> ApiResult<Vec<Described>> {
-    let (mut all, mut names, mut previous) = (Vec::new(), BTreeSet::new(), active.header().previous);
+    let mut all = Vec::new();
+    let mut names = BTreeSet::new();
+    let mut previous = active.header().previous;
     for _ in 0..PREDECESSORS_SEARCHED {
         let Some(digest) = previous else { break };
         let earlier = match console.bundles.load_blocking(digest) {
@@ -148,7 +152,8 @@ fn returning(
             Err(refusal) if matches!(refusal.reason, Reason::BundleNotFound | Reason::Tampered) => break,
             earlier => earlier?,
         };
-        let (found, audiences) = (returning_payees(&earlier, active, next), Audiences::new(&earlier, next, tenant_of));
+        let found = returning_payees(&earlier, active, next);
+        let audiences = Audiences::new(&earlier, next, tenant_of);
         all.extend(found.into_iter().filter(|payee| names.insert(payee.name.clone())).map(|payee| Described {
             audience: audiences.of_address_change(&payee),
             shown: ShownChange { looser: true, file: PAYEE_NAMES.into(), payee: Some(payee), ..ShownChange::default() },

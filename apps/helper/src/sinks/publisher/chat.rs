@@ -15,7 +15,8 @@ const REJECTED_PAUSE: Duration = Duration::from_secs(1);
 impl Publisher<'_> {
     /// Delivers over one connection, until that is idle or lost.
     pub(super) async fn deliver_to_chat(&mut self, sink: &HttpSink, chat: &Chat) -> Result<(), Failure> {
-        let (mut connection, mut last_used) = (sink.connection(), Instant::now());
+        let mut connection = sink.connection();
+        let mut last_used = Instant::now();
         let mut wait = None;
         while last_used.elapsed() <= IDLE_MAX {
             let events = self.next_notices(chat.service.events_max(), wait.take()).await?;

@@ -39,7 +39,8 @@ impl ActivityApi {
         &self,
         request: Request<v1::SearchRequestsRequest>,
     ) -> Result<Response<v1::SearchRequestsResponse>, Status> {
-        let (client, params) = (client(&self.0, &request)?, request.into_inner());
+        let client = client(&self.0, &request)?;
+        let params = request.into_inner();
         check_same_tenant(&client, &tenant(&params.tenant)?)?;
         search::requests(&self.0, &client, params).await.map(Response::new).map_err(|r| status(&r))
     }
@@ -48,7 +49,8 @@ impl ActivityApi {
         &self,
         request: Request<v1::ExportRequestsRequest>,
     ) -> Result<Response<v1::ExportRequestsResponse>, Status> {
-        let (client, params) = (client(&self.0, &request)?, request.into_inner());
+        let client = client(&self.0, &request)?;
+        let params = request.into_inner();
         let tenants = scope(&client, &params.tenant)?;
         search::export(&self.0, tenants, params).await.map(Response::new).map_err(|r| status(&r))
     }
@@ -57,7 +59,8 @@ impl ActivityApi {
         &self,
         request: Request<v1::GetReportRequest>,
     ) -> Result<Response<v1::GetReportResponse>, Status> {
-        let (client, params) = (client(&self.0, &request)?, request.into_inner());
+        let client = client(&self.0, &request)?;
+        let params = request.into_inner();
         let tenants = scope(&client, &params.tenant)?;
         search::report(&self.0, &client, tenants, params).await.map(Response::new).map_err(|r| status(&r))
     }

@@ -62,7 +62,8 @@ impl AuditApi {
         let (out, stream) = mpsc::channel(READ_AHEAD);
         let node = self.0.clone();
         tokio::spawn(async move {
-            let (mut next, mut batch_size) = (params.from, u64::from(READ_BATCH));
+            let mut next = params.from;
+            let mut batch_size = u64::from(READ_BATCH);
             while next < end {
                 let batch = check_still_auditor(&node, &caller)
                     .map_err(|r| status(&r))

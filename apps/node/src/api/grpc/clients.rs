@@ -224,7 +224,8 @@ impl ClientApi {
     async fn list_keys(&self, request: Request<v1::ListKeysRequest>) -> Result<Response<v1::ListKeysResponse>, Status> {
         let visibility = visibility(&self.0, &request)?;
         self.0.state_sync.check_finished().map_err(|r| status(&r))?;
-        let (threshold, mut hsm_keys) = (self.0.keys.all(), self.0.hsm_keys.all());
+        let threshold = self.0.keys.all();
+        let mut hsm_keys = self.0.hsm_keys.all();
         hsm_keys.retain(|key_entry| !key_entry.is_domain() && visibility.sees_tenant(Some(&key_entry.record.tenant)));
         let threshold = threshold.iter().filter(|key_entry| visibility.sees_tenant(Some(&key_entry.record.tenant)));
         let threshold = threshold.filter(|key_entry| key_entry.has_final_addresses());
@@ -266,7 +267,8 @@ impl ClientApi {
         let derived = tally_mpc::derive(record.scheme, &record.public_key, &record.chain_code, &path)
             .map_err(|e| range_error(format!("the {} key has no child at {path}: {e}", record.scheme)))?;
         let evm_address = tally_chains::evm_address(&derived.public_key).unwrap_or_default();
-        let (public_key, chain_code) = (record.public_key.clone(), Some(record.chain_code));
+        let public_key = record.public_key.clone();
+        let chain_code = Some(record.chain_code);
         let wallet = Wallet { scheme: record.scheme, public_key, chain_code, account: path };
         let addresses = key::encode::addresses(&self.0.bundle(), &record.name, record.purpose, Some(wallet));
         Ok(Response::new(v1::DeriveKeyResponse { public_key: derived.public_key, evm_address, addresses }))

@@ -100,7 +100,8 @@ async fn stream_events(
         }
         let read = tokio::task::spawn_blocking(move || (log.page(from, end), log)).await.map_err(|_| Reason::Bug)?;
         let page;
-        (page, log) = (read.0?, read.1);
+        page = read.0?;
+        log = read.1;
         for events in page.events.chunks(MESSAGE_EVENTS) {
             send(events, events.last().map_or(Cursor::plain(from), |last| last.resume_at)).await;
         }

@@ -56,7 +56,8 @@ impl ExportApi {
     async fn export_cards(&self, request: Request<v1::ExportCardsRequest>) -> Result<Response<ResponseStream>, Status> {
         let open = |call, _| Export::open(self.node.vault.clone(), call);
         let export = serve(&self.node, request, span!("export"), RunMode::UntilDeadline, open).await?.into_inner();
-        let (node, turn) = (self.node.clone(), self.turn.clone());
+        let node = self.node.clone();
+        let turn = self.turn.clone();
         let (responses, outbound) = mpsc::channel(RESPONSES_MAX);
         tokio::spawn(deadline::hold_slot(async move {
             if let Err(refusal) = send_all(&node, export, &turn, &responses).await {
@@ -70,7 +71,8 @@ impl ExportApi {
 }
 
 async fn send_all(node: &Node, mut export: Export, turn: &Mutex<()>, responses: &Responses) -> Result<(), Refusal> {
-    let (rule, home) = (export.rule(), node.name().to_string());
+    let rule = export.rule();
+    let home = node.name().to_string();
     let mut next = Some(v1::ExportCardsResponse { rule, home, ..v1::ExportCardsResponse::default() });
     while let Some(response) = next {
         send(responses, response).await?;

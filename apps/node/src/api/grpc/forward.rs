@@ -26,7 +26,8 @@ service!(ForwardService for ForwardApi {
 
 impl ForwardApi {
     async fn forward(&self, request: Request<v1::ForwardRequest>) -> Result<Response<v1::ForwardResponse>, Status> {
-        let (node, feature) = (self.0.clone(), self.0.forward.clone());
+        let node = self.0.clone();
+        let feature = self.0.forward.clone();
         serve(&self.0, request, span!("forward"), RunMode::UntilDeadline, |call, attached| {
             let attached = Arc::new(attached);
             run_with_bundle_retry(node, feature, call, move |ctx, call| forward::forward(ctx, call, attached.clone()))

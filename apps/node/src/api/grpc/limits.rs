@@ -51,9 +51,11 @@ impl LimitApi {
 
     fn read_limits(&self, request: &Request<v1::GetLimitsRequest>) -> Result<Response<v1::GetLimitsResponse>, Status> {
         let visibility = visibility(&self.0, request)?;
-        let (node, now) = (&self.0, now());
+        let node = &self.0;
+        let now = now();
         let named = node.store.named_buckets(BUCKETS_MAX).map_err(|e| status(&e.into()))?;
-        let (mut limits, mut ranges_left) = (Vec::new(), ALL_RANGES_MAX);
+        let mut limits = Vec::new();
+        let mut ranges_left = ALL_RANGES_MAX;
         let tenant_for = |field: &str, value: &str| tenant_for_field(node, field, value);
         let all = node.bundle().limit_summaries();
         for info in all.into_iter().filter(|info| visibility.sees_limit(info, tenant_for)) {

@@ -29,7 +29,8 @@ pub fn key_uses(node: &Node, visibility: &Visibility) -> Vec<v1::KeyUse> {
 fn key_use(node: &Node, name: &KeyName, state: KeyState, pool_level: PoolLevel) -> v1::KeyUse {
     let last_signature_ms = node.last_signed().last(name).map(|UnixMillis(ms)| ms);
     let state = node.retirements.state(name).map_or(state.as_str(), |end| end.as_str()).into();
-    let (presignatures, presignatures_wanted) = (count(pool_level.ready), count(pool_level.target));
+    let presignatures = count(pool_level.ready);
+    let presignatures_wanted = count(pool_level.target);
     v1::KeyUse { name: name.to_string(), state, last_signature_ms, presignatures, presignatures_wanted }
 }
 

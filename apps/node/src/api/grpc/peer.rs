@@ -184,7 +184,8 @@ impl PeerApi {
     // Serves a page of state sync. It is not named `Fetch...`, because those calls are served before a starting node
     // knows whether it was restored.
     async fn hand_over(&self, request: Request<v1::HandOverRequest>) -> Result<Response<v1::HandOverResponse>, Status> {
-        let (from, node) = (unfenced_peer(&self.0, &request)?, self.0.clone());
+        let from = unfenced_peer(&self.0, &request)?;
+        let node = self.0.clone();
         await_response(tokio::task::spawn_blocking(move || {
             state_sync::serve_page(&node.sync, &from, request.get_ref())
         }))

@@ -95,7 +95,8 @@ impl PolicyApi {
         let caller = client(&self.node, &request)?.id;
         self.node.check_not_fenced().map_err(|r| status(&r))?;
         let span = tracing::info_span!("propose_policy", client = %caller);
-        let (node, bytes) = (self.node.clone(), request.into_inner().bundle);
+        let node = self.node.clone();
+        let bytes = request.into_inner().bundle;
         let work = async move { bundle::propose::propose(&node.bundles, &bytes).await };
         await_response(tokio::spawn(deadline::hold_slot(work.instrument(span)))).await
     }
@@ -104,7 +105,8 @@ impl PolicyApi {
         let caller = client(&self.node, &request)?.id;
         self.node.check_not_fenced().map_err(|r| status(&r))?;
         let span = tracing::info_span!("activate_policy", client = %caller);
-        let (node, version) = (self.node.clone(), request.get_ref().version);
+        let node = self.node.clone();
+        let version = request.get_ref().version;
         let work = async move { bundle::propose::activate(&node.bundles, version).await };
         await_response(tokio::spawn(deadline::hold_slot(work.instrument(span)))).await
     }
@@ -118,7 +120,8 @@ impl PolicyApi {
     async fn history(&self, request: Request<v1::HistoryRequest>) -> Result<Response<v1::HistoryResponse>, Status> {
         client(&self.node, &request)?;
         if let version @ 1.. = request.get_ref().details_of_version {
-            let (node, permit) = (self.node.clone(), self.explanations.clone().acquire_owned().await);
+            let node = self.node.clone();
+            let permit = self.explanations.clone().acquire_owned().await;
             let work = tokio::task::spawn_blocking(move || {
                 let _permit = permit;
                 let details = bundle::details::details(&node.bundles, version)?;
@@ -134,7 +137,8 @@ impl PolicyApi {
 
     async fn simulate(&self, request: Request<v1::SimulateRequest>) -> Result<Response<v1::SimulateResponse>, Status> {
         let client = client(&self.node, &request)?;
-        let (node, params) = (self.node.clone(), request.into_inner());
+        let node = self.node.clone();
+        let params = request.into_inner();
         let envelope = Envelope { payload: params.intent, ..Envelope::default() };
         let intent = Intent::read_unverified(&envelope).map_err(|bad| status(&bad.into()))?;
         let is_large = tally_signer::size::is_large(&intent);
@@ -197,7 +201,8 @@ impl PolicyApi {
         }
         let Ok(permit) = self.replays.clone().try_acquire_owned() else { return Err(refused(Reason::Overloaded)) };
         let caller = request.extensions().get::<Caller>().cloned().unwrap_or_else(Caller::unknown);
-        let (node, params) = (self.node.clone(), request.into_inner());
+        let node = self.node.clone();
+        let params = request.into_inner();
         let (out, stream) = mpsc::channel(REPLAY_BUFFER);
         tokio::task::spawn_blocking(move || {
             let replayed = bundle::simulate::load_draft(&node.bundles, &params.draft)

@@ -103,7 +103,8 @@ async fn commit(node: &Node, prepared: PreparedBatch) -> Option<()> {
 /// The node's replicas, or `None` unless this process is the owner of a replicated node.
 pub fn replicas(node: &Node) -> Option<v1::Replicas> {
     let Replication::Owner { ownership, follower_batches } = &node.replication else { return None };
-    let (status, owner) = (ownership.status(), ownership.replica().settings.address.clone());
+    let status = ownership.status();
+    let owner = ownership.replica().settings.address.clone();
     let followers =
         status.replicas.into_iter().filter(|replica| replica.address != owner).map(|replica| v1::Follower {
             address: replica.address,

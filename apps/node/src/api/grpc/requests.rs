@@ -36,7 +36,8 @@ pub fn is_reported_here(node: &Node, row: &RequestRow) -> bool {
 /// example), so only the requesting client gets it. A signature that moves value is visible to the whole tenant,
 /// because another of its services may submit it.
 pub fn view_for(client: &ClientId, node: &Node, row: RequestRow) -> v1::Request {
-    let (is_own, moves_value) = (row.reserved_id.client == *client, moves_value(node, &row.reserved_id.key));
+    let is_own = row.reserved_id.client == *client;
+    let moves_value = moves_value(node, &row.reserved_id.key);
     let mut request = wire::request_to_proto(row);
     // A node that does not know the key can still recognise a transaction by its signed payload.
     let is_tenant_visible = |signed: &v1::SignResponse| match WalletFormat::parse(&signed.format) {

@@ -55,7 +55,9 @@ pub fn sign_stream(node: Arc<Node>, caller: Caller, mut intents: Streaming<v1::B
     let (out, responses) = mpsc::channel(CONCURRENT_MAX);
     tokio::spawn(async move {
         let mut stop = std::pin::pin!(stop_requested());
-        let (mut work, mut next, mut reading) = (JoinSet::new(), 0_u64, true);
+        let mut work = JoinSet::new();
+        let mut next = 0_u64;
+        let mut reading = true;
         loop {
             let concurrent_max = CONCURRENT_MAX * node.load.distance_factor();
             tokio::select! {

@@ -261,8 +261,8 @@ impl TokenApi {
         let reply = self.call(request, Action::Reveal, nothing_attached).await?;
         let (digits, details) = reply.revealed.ok_or_else(|| refused(Reason::Bug))?;
         // The transport frees these copies without erasing them.
-        let (value, details) =
-            (digits.expose().to_vec(), (!details.is_empty()).then(|| vault::details::to_proto(&details)));
+        let value = digits.expose().to_vec();
+        let details = (!details.is_empty()).then(|| vault::details::to_proto(&details));
         Ok(decode_response(&reply.message)?.map(|stored| v1::RevealResponse { value, details, ..stored }))
     }
 
@@ -340,8 +340,10 @@ async fn tokenize_all(
     mut inbound: Streaming<v1::BatchTokenizeRequest>,
     responses: &mpsc::Sender<Result<v1::BatchTokenizeResponse, Status>>,
 ) -> Result<(), Status> {
-    let (rule, home) = (batch.rule(), node.name().to_string());
-    let (lines_done, accepts_details) = (batch.lines_done(), batch.accepts_details(&node.vault));
+    let rule = batch.rule();
+    let home = node.name().to_string();
+    let lines_done = batch.lines_done();
+    let accepts_details = batch.accepts_details(&node.vault);
     let opened = v1::BatchTokenizeResponse { rule, home, rows: Vec::new(), lines_done, accepts_details };
     let mut disconnected = responses.send(Ok(opened)).await.is_err();
     let mut preparing = futures_util::stream::FuturesOrdered::new();

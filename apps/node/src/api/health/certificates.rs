@@ -15,7 +15,8 @@ pub fn expiries(node: &Node, visibility: &Visibility) -> Vec<v1::CertificateEnd>
         name,
         not_after_ms: at.0,
     };
-    let (own, warning_horizon) = (node.tls.expiry(), now().plus(CERTIFICATE_WARNING_MS));
+    let own = node.tls.expiry();
+    let warning_horizon = now().plus(CERTIFICATE_WARNING_MS);
     let visible = client_expiries(node)
         .into_iter()
         .filter(|(client, at)| *at <= warning_horizon && visibility.sees_tenant(Some(&client.tenant)));

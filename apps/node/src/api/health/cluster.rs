@@ -31,8 +31,12 @@ pub fn participation(node: &Node) -> Vec<Finding> {
 }
 
 pub fn peers(node: &Node) -> Vec<Finding> {
-    let (name, now, bundle) = (node.name(), now(), node.bundle());
-    let (mut found, mut silent, mut offsets) = (Vec::new(), Vec::new(), Vec::new());
+    let name = node.name();
+    let now = now();
+    let bundle = node.bundle();
+    let mut found = Vec::new();
+    let mut silent = Vec::new();
+    let mut offsets = Vec::new();
     for peer in bundle.roster().nodes.iter().map(|peer| &peer.name).filter(|peer| *peer != name) {
         let status = node.peers.status(peer);
         if status.reachable {
@@ -59,7 +63,8 @@ pub fn peers(node: &Node) -> Vec<Finding> {
 }
 
 pub fn keys(node: &Node, visibility: &Visibility) -> Vec<Finding> {
-    let (name, mut found) = (node.name(), Vec::new());
+    let name = node.name();
+    let mut found = Vec::new();
     for ban in node.bans.all().into_iter().filter(|ban| visibility.sees_key(node, &ban.key)) {
         let others = if covers_all_ecdsa_keys(&ban) { " and all other ECDSA keys" } else { "" };
         let message = format!("{name} has banned {} for key {}{others}", ban.peer, ban.key);

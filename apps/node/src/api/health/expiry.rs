@@ -19,7 +19,8 @@ pub fn bundle(node: &Node) -> Option<Finding> {
 }
 
 pub fn certificates(node: &Node, visibility: &Visibility) -> Vec<Finding> {
-    let (name, now) = (node.name(), now());
+    let name = node.name();
+    let now = now();
     let mut found: Vec<_> = expiries(node, visibility)
         .iter()
         .filter_map(|end| certificate_expiry(name, &end.whose, &end.name, UnixMillis(end.not_after_ms), now))

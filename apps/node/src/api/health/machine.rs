@@ -40,7 +40,8 @@ fn format_time(time: Duration) -> String {
 }
 
 pub fn disk(node: &Node, visibility: &Visibility) -> Vec<Finding> {
-    let (status, measured) = (node.disk.status(), node.health.measurements());
+    let status = node.disk.status();
+    let measured = node.health.measurements();
     let mut found = store(node.name(), &status, measured.read_error.as_ref(), visibility);
     found.extend(measured.space.and_then(|space| space.finding(node.name(), now())));
     found
@@ -71,7 +72,9 @@ fn store(name: &NodeName, status: &DiskStatus, read_error: Option<&String>, visi
 }
 
 pub fn process(node: &Node) -> Vec<Finding> {
-    let (name, recent, now) = (node.name(), node.metrics.recent(), Instant::now());
+    let name = node.name();
+    let recent = node.metrics.recent();
+    let now = Instant::now();
     let tasks = TASKS.into_iter().chain(node.backup.backups().target().map(|_| Task::Backup));
     let mut found: Vec<_> = tasks.filter_map(|task| stalled(name, task, recent, node.health.started(), now)).collect();
     found.extend(slow_writes(name, recent, now));
@@ -98,7 +101,8 @@ fn slow_writes(name: &NodeName, recent: &Recent, now: Instant) -> Option<Finding
 fn stalled(name: &NodeName, task: Task, recent: &Recent, started: Instant, now: Instant) -> Option<Finding> {
     let idle = now.saturating_duration_since(recent.last_round(task).unwrap_or(started));
     (idle > ROUND_MAX).then(|| {
-        let (label, idle) = (task.label(), format_time(idle));
+        let label = task.label();
+        let idle = format_time(idle);
         let message = format!("the background task `{label}` of {name} has not finished a round for {idle}");
         let remedy = "check its HSM, disks and log, and restart the node if the task makes no progress";
         Finding::warning(FindingKind::TaskStalled, label, message, remedy).critical_if(task == Task::Housekeeping)
@@ -160,7 +164,8 @@ mod tests {
 
     #[test]
     fn only_consistently_slow_writes_are_reported_and_the_warning_ends() {
-        let (metrics, now) = (Metrics::default(), Instant::now());
+        let metrics = Metrics::default();
+        let now = Instant::now();
         let commit = |count, ms| {
             (0..count).for_each(|_| metrics.observe(&names::COMMIT_SECONDS, &[], Duration::from_millis(ms)));
             slow_writes(&name(), metrics.recent(), now)
@@ -172,10 +177,12 @@ mod tests {
 
     #[test]
     fn task_that_stops_finishing_rounds_or_never_finishes_one_is_reported() {
-        let (metrics, started) = (Metrics::default(), Instant::now());
+        let metrics = Metrics::default();
+        let started = Instant::now();
         metrics.count_round(Task::Housekeeping);
         let judge = |task, now| stalled(&name(), task, metrics.recent(), started, now).map(|one| one.is_critical());
-        let (early, late) = (started + ROUND_MAX, Instant::now() + 2 * ROUND_MAX);
+        let early = started + ROUND_MAX;
+        let late = Instant::now() + 2 * ROUND_MAX;
         assert_eq!((judge(Task::Housekeeping, early), judge(Task::Backup, early)), (None, None));
         assert_eq!((judge(Task::Housekeeping, late), judge(Task::Backup, late)), (Some(true), Some(false)));
     }

@@ -45,9 +45,12 @@ fn retry_failed_read(node: &Node) {
 
 /// A limit becomes blocked when the clock is set back, a bundle extends its window, or state sync copies its buckets.
 async fn scan_limits(node: &Arc<Node>) {
-    let (mut scanned, mut scanned_at, mut last_time) = (None, Instant::now(), now());
+    let mut scanned = None;
+    let mut scanned_at = Instant::now();
+    let mut last_time = now();
     loop {
-        let (state, time) = ((node.bundle().digest(), node.state_sync.in_progress()), now());
+        let state = (node.bundle().digest(), node.state_sync.in_progress());
+        let time = now();
         if scanned != Some(state) || time < last_time || scanned_at.elapsed() >= LIMIT_SCAN_INTERVAL {
             let is_done = off_runtime(node, |node| node.health.scan_limits(&node.bundle()).is_ok()).await;
             (scanned, scanned_at) = (is_done.then_some(state), Instant::now());

@@ -51,7 +51,8 @@ pub async fn hsm(node: &Node) -> Option<HsmStatus> {
 /// Reads values from the store into the measurements, unless the disk does not respond.
 pub async fn store(node: &Arc<Node>, values: StoreValues) {
     let read = async {
-        let (guard, node) = (node.health.store_read.clone().lock_owned().await, node.clone());
+        let guard = node.health.store_read.clone().lock_owned().await;
+        let node = node.clone();
         tokio::task::spawn_blocking(move || {
             read_store(&node, values);
             drop(guard);
@@ -67,10 +68,12 @@ pub async fn store(node: &Arc<Node>, values: StoreValues) {
 
 pub(super) fn read_store(node: &Node, values: StoreValues) {
     let read = || -> Result<(), Refusal> {
-        let (log_size, sync) = (node.store.log_size()?, state_sync::status(&node.sync)?);
+        let log_size = node.store.log_size()?;
+        let sync = state_sync::status(&node.sync)?;
         let pending = (values == StoreValues::All).then(|| node.store.pending_approvals()).and_then(Result::ok);
         let mut measured = node.health.measurements();
-        (measured.log_size, measured.state_sync) = (log_size, sync);
+        measured.log_size = log_size;
+        measured.state_sync = sync;
         measured.pending_approvals = pending.map_or(measured.pending_approvals, |pending| pending.len());
         Ok(())
     };

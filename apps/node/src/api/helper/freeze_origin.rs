@@ -33,7 +33,8 @@ fn signer(passkeys: &[EnrolledPasskey], envelope: &Envelope) -> Option<ApproverN
 
 /// Searches the log backwards from the time of the freeze. The store has no index by an intent's digest.
 fn find_intent(node: &Node, freeze: &v1::Freeze) -> Result<Option<Envelope>, Refusal> {
-    let (first, size) = (node.audit_log.first_stored()?, node.store.log_size()?);
+    let first = node.audit_log.first_stored()?;
+    let size = node.store.log_size()?;
     let intent = |entry: &Vec<u8>| match Event::from_entry(entry).ok()?.body {
         EventBody::IntentReceived { envelope, digest, .. } if freeze.intent_digest == digest.0 => Some(envelope),
         _ => None,

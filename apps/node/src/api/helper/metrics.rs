@@ -85,7 +85,8 @@ impl MetricsPage {
 
     /// Updates the sink gauges. A sink removed by a reload stays at 0, so that its alerts stop firing.
     fn update_sinks(&self) {
-        let (sinks, metrics) = (grpc::sinks(&self.node), &self.node.metrics);
+        let sinks = grpc::sinks(&self.node);
+        let metrics = &self.node.metrics;
         let alarms = crate::features::events::evidence::alarms(&self.node.events);
         let mut exported = self.sinks.lock();
         exported.extend(sinks.iter().map(|sink| sink.name.clone()));
@@ -135,7 +136,8 @@ impl MetricsPage {
             node.metrics.set(&names::INTERRUPTED, &[peer.as_str()], f64::from(times.unwrap_or(0)));
             let round_trip = node.peers.round_trip(&peer).unwrap_or_default();
             node.metrics.set(&names::PEER_ROUND_TRIP, &[peer.as_str()], round_trip.as_secs_f64());
-            let (peer_status, peer) = (node.peers.status(&peer), [peer.as_str()]);
+            let peer_status = node.peers.status(&peer);
+            let peer = [peer.as_str()];
             node.metrics.set(&names::PEER_UP, &peer, flag(peer_status.reachable));
             node.metrics.set(&names::PEER_FENCED, &peer, flag(peer_status.fenced));
             let offset = Duration::from_millis(peer_status.clock_offset_ms.unsigned_abs()).as_secs_f64();
@@ -148,7 +150,8 @@ impl MetricsPage {
     }
 
     fn update_store(&self) {
-        let (metrics, disk) = (&self.node.metrics, self.node.disk.status());
+        let metrics = &self.node.metrics;
+        let disk = self.node.disk.status();
         let set = |metric, value: f64| metrics.set(metric, &[], value);
         set(&names::DISK_LAG, disk.oldest_operation.max(disk.journal_wait).unwrap_or_default().as_secs_f64());
         let measured = self.node.health.measurements();
@@ -180,7 +183,8 @@ impl MetricsPage {
     }
 
     fn update_presignatures(&self) {
-        let (metrics, pool_levels) = (&self.node.metrics, self.node.sign.presignatures().levels());
+        let metrics = &self.node.metrics;
+        let pool_levels = self.node.sign.presignatures().levels();
         let sum = |part: fn(&PoolLevel) -> usize| usize_value(pool_levels.values().map(part).sum());
         metrics.set(&names::PRESIGNATURES, &["node"], sum(|pool_level| pool_level.ready));
         metrics.set(&names::PRESIGNATURES, &["peer"], sum(|pool_level| pool_level.for_peers));

@@ -129,8 +129,8 @@ fn seal(endpoint: &Endpoint, intent: Intent) -> Result<Envelope, Refusal> {
         return Ok(envelope);
     }
     let content = ContentRef::of(&intent.content).ok_or(Reason::Oversized)?;
-    let (id, chunk) =
-        (content.id(&intent.tenant, &intent.client), UploadChunk { content, offset: 0, bytes: &intent.content });
+    let id = content.id(&intent.tenant, &intent.client);
+    let chunk = UploadChunk { content, offset: 0, bytes: &intent.content };
     endpoint.node.contents().put(id, &intent.client, &chunk, std::time::Instant::now())?;
     Ok(endpoint.key.seal(PAYLOAD_TYPE, Intent { detached: Some(content), ..intent }.to_bytes()))
 }
@@ -175,7 +175,8 @@ async fn signed(
     let slot = timeout_at(until, endpoint.node.load.take_signature_slot(caller)).await.map_err(timed_out)?;
     let slot = slot.map_err(refused)?;
     let envelope = seal(endpoint, intent).map_err(refused)?;
-    let (node, client) = (endpoint.node.clone(), client.id.clone());
+    let node = endpoint.node.clone();
+    let client = client.id.clone();
     let span = tracing::info_span!("rpc", client = %client, method, request = field::Empty, otel.name = method, otel.kind = "server");
     let work = async move {
         retry_on_new_bundle(&node.bundles, || sign::sign(&node.sign, client.clone(), envelope.clone(), &[])).await

@@ -39,7 +39,8 @@ mod tests {
             std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode)).unwrap();
             read(&path).map(|key| key.verifying_key()).map_err(|e| format!("{e:#}"))
         };
-        let (ed, p256) = (format!("ed25519:{}\n", "0b".repeat(32)), format!("p256:{}", "0c".repeat(32)));
+        let ed = format!("ed25519:{}\n", "0b".repeat(32));
+        let p256 = format!("p256:{}", "0c".repeat(32));
         assert_eq!(put(&ed, 0o600).unwrap(), SigningKey::ed25519(&[11; 32]).verifying_key());
         assert_eq!(put(&p256, 0o600).unwrap(), SigningKey::p256(&[12; 32]).unwrap().verifying_key());
         assert!(put(&ed, 0o640).unwrap_err().contains("chmod 0400"));

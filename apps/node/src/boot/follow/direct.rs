@@ -82,10 +82,12 @@ struct NodeSnapshot {
 
 /// Serves until it is dropped. The connections then end, too.
 pub async fn serve(listener: TcpListener, parts: FollowerParts, poller: JournalPoller) {
-    let (parts, (views, view)) = (Arc::new(parts), watch::channel(None));
+    let parts = Arc::new(parts);
+    let (views, view) = watch::channel(None);
     let tls = parts.tls.clone();
     let connections = accept(listener, move || tls.server(), Connections::new(Arc::default()));
-    let (replica, service_poller) = (parts.replica.clone(), poller.clone());
+    let replica = parts.replica.clone();
+    let service_poller = poller.clone();
     let service = tower::service_fn(move |call: Request<Body>| {
         let (view, replica, poller) = (view.borrow().clone(), replica.clone(), service_poller.clone());
         async move {
@@ -112,7 +114,8 @@ pub async fn serve(listener: TcpListener, parts: FollowerParts, poller: JournalP
         std::future::pending(),
     );
     crate::lifecycle::spawn("direct server", futures_util::FutureExt::map(server, drop));
-    let (mut owner, mut last_fault) = (poller.owner(), None);
+    let mut owner = poller.owner();
+    let mut last_fault = None;
     loop {
         let (current_owner, previous, parts) =
             (owner.borrow_and_update().clone(), views.borrow().clone(), parts.clone());
@@ -153,7 +156,8 @@ fn refresh_snapshot(
         tracing::warn!(%error, "the HSM's sessions may still hold data keys");
     }
     let bundle = Arc::new(startup_bundle::find(config, &*replica.store)?.bundle);
-    let (roster_entry, roster) = (startup_bundle::own_roster_node(config, &bundle)?, Arc::new(bundle.roster().clone()));
+    let roster_entry = startup_bundle::own_roster_node(config, &bundle)?;
+    let roster = Arc::new(bundle.roster().clone());
     let owner = Arc::new(OwnerLink::new(roster_entry, address, &roster, tls, replica.key.clone())?);
     let mut local = None;
     if replica.store.schema()? == SCHEMA {
@@ -187,7 +191,8 @@ async fn handle_call(
     };
     let view = view.ok_or_else(no_owner)?;
     let caller = call.extensions().get::<Caller>().cloned().unwrap_or_else(Caller::unknown);
-    let (is_write, is_read) = (WRITE_METHODS.contains(&call.uri().path()), READ_METHODS.contains(&call.uri().path()));
+    let is_write = WRITE_METHODS.contains(&call.uri().path());
+    let is_read = READ_METHODS.contains(&call.uri().path());
     let Some((node, routes)) = view.local.as_ref().filter(|_| is_write || is_read) else {
         return view.owner.forward(&caller, call).await.ok_or_else(no_owner);
     };

@@ -37,8 +37,9 @@ impl JournalPoller {
     /// Starts the thread for the replica with the given gRPC address. The thread also exits when this replica becomes
     /// the owner or has a local error.
     pub fn start(follower: Follower, own_address: String) -> anyhow::Result<(Self, TakeoverReceiver)> {
-        let ((owner_sender, owner), (reads, waiting), (end, ended)) =
-            (watch::channel(None), sync_channel(READS_MAX), oneshot::channel());
+        let (owner_sender, owner) = watch::channel(None);
+        let (reads, waiting) = sync_channel(READS_MAX);
+        let (end, ended) = oneshot::channel();
         let copy_differs = Arc::new(AtomicBool::new(false));
         let differs = copy_differs.clone();
         let work = move || {
@@ -73,7 +74,8 @@ fn follow(
     waiting: &Receiver<oneshot::Sender<()>>,
     copy_differs: &AtomicBool,
 ) -> Option<Result<Ownership, ReplicaError>> {
-    let (mut pause, mut last_message) = (Duration::ZERO, String::new());
+    let mut pause = Duration::ZERO;
+    let mut last_message = String::new();
     loop {
         let reads: Vec<_> = match waiting.recv_timeout(pause) {
             Err(RecvTimeoutError::Disconnected) => return None,

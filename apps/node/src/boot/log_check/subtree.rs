@@ -30,8 +30,10 @@ impl SubtreeCheck {
 
     /// Reads the next part. Returns `false` on a mismatch. After an error, the step can be repeated.
     pub fn step(&mut self, store: &SqliteStore) -> Result<bool, StoreError> {
-        let (from, end) = (self.next_entry(), self.expected.leaves.end);
-        let (block, mut computed) = (from / BLOCK_ENTRIES, Vec::new());
+        let from = self.next_entry();
+        let end = self.expected.leaves.end;
+        let block = from / BLOCK_ENTRIES;
+        let mut computed = Vec::new();
         let hashes = match stored_leaf_hashes(store, from..end.min(from + BLOCK_ENTRIES)) {
             Err(StoreError::Dropped { first_stored }) => {
                 let dropped_end = first_stored.min(end).div_ceil(BLOCK_ENTRIES);
@@ -99,7 +101,8 @@ mod tests {
         let (store, _folder) = store_with(log.clone(), Vec::new()).await;
         assert_eq!(mismatches(&store, &log), 0);
         for n in 0..log.len() {
-            let (mut modified, mut swapped) = (log.clone(), log.clone());
+            let mut modified = log.clone();
+            let mut swapped = log.clone();
             modified[n][0] ^= 1;
             assert_eq!(mismatches(&store, &modified), 1, "leaf {n}");
             swapped.swap(n, (n + 1) % log.len());

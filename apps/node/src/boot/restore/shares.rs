@@ -174,7 +174,8 @@ fn latest(
 /// Decrypts this node's share of `record`. Returns `None` if the node is not a holder.
 fn decrypt_share(context: &RestoreContext, files: &Files<'_>, record: &KeyRecord) -> anyhow::Result<Option<BareShare>> {
     let RestoreContext { node, backup_dir, grant, .. } = context;
-    let (key, me) = (record.name.clone(), node.name());
+    let key = record.name.clone();
+    let me = node.name();
     let Some(party) = record.party(me) else { return Ok(None) };
     let own_share_files =
         || files.iter().filter(|(stored, _)| stored.label.kind == BackupKind::Share && stored.label.node == *me);

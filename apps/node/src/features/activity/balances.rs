@@ -47,7 +47,8 @@ pub async fn record(Call { ctx, client, envelope }: Call) -> Result<(), Refusal>
         let summary = Balances::verify(&envelope, bundle.roster()).filter(|summary| summary.client == client);
         let summary = summary.ok_or(Reason::IntentSignature)?;
         check(&ctx, &summary)?;
-        let (_writing, path) = (WRITING.lock(), path(&ctx, &client));
+        let _writing = WRITING.lock();
+        let path = path(&ctx, &client);
         if load(&path, bundle.roster()).is_some_and(|stored| stored.summary.at > summary.at) {
             return Ok(());
         }

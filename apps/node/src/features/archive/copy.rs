@@ -30,7 +30,8 @@ pub(super) struct Copier {
 impl Copier {
     /// Archives and marks the next full segment. If there is none, copies the new entries once in each interval.
     pub(super) async fn step(&mut self, ctx: &Arc<ArchiveContext>) -> anyhow::Result<Progress> {
-        let (settings, size) = (ctx.settings()?, ctx.store.log_size()?);
+        let settings = ctx.settings()?;
+        let size = ctx.store.log_size()?;
         let segment = next_segment(ctx.marks()?.archived, settings.segment_entries);
         let is_full = segment.end <= size;
         let entries = if is_full { segment } else { ctx.status.lock().copied()..size };
@@ -84,7 +85,8 @@ pub(super) async fn read_back(ctx: &Arc<ArchiveContext>, segment: &SegmentRow) -
 }
 
 async fn write(ctx: &Arc<ArchiveContext>, entries: Range<u64>) -> anyhow::Result<SegmentRow> {
-    let ((_, note), name) = (checkpoint::note(&ctx.log).boxed().await?, origin(&ctx.boot.cluster, ctx.name()));
+    let (_, note) = checkpoint::note(&ctx.log).boxed().await?;
+    let name = origin(&ctx.boot.cluster, ctx.name());
     let signed = Checkpoint::verify(&note, &name, &name, &ctx.hsm.identity()).context("the stored checkpoint")?;
     let runtime = Handle::current();
     ctx.with_archive(move |ctx, archive| write_blocking(ctx, archive, entries, &signed, &runtime)).await
@@ -99,7 +101,8 @@ fn write_blocking(
 ) -> anyhow::Result<SegmentRow> {
     let proof = ctx.audit_log.consistency(entries.end, signed.size)?;
     let mut writer = archive.writer(ctx.audit_log.frontier(entries.start)?)?;
-    let (mut next, mut newest_at) = (entries.start, UnixMillis(0));
+    let mut next = entries.start;
+    let mut newest_at = UnixMillis(0);
     while next < entries.end {
         let page = ctx.audit_log.entries_in_background(next, u32::try_from(PAGE_ENTRIES.min(entries.end - next))?)?;
         // Times increase within a page unless the clock was set back, so the other entries are not decoded.
@@ -118,7 +121,8 @@ fn write_blocking(
         entries.end - 1
     );
     // The HSM call runs on the runtime, which cancels it cleanly if the node is stopping.
-    let (hsm, text) = (ctx.hsm.clone(), checkpoint.unsigned_note());
+    let hsm = ctx.hsm.clone();
+    let text = checkpoint.unsigned_note();
     let signature = runtime.block_on(runtime.spawn(async move { hsm.sign_identity(text).await }))??;
     let SegmentId { entries, root } = writer.finish(Seal {
         checkpoint: checkpoint.with_signature(&checkpoint.origin, &ctx.hsm.identity(), &signature),

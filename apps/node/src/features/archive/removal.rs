@@ -61,9 +61,11 @@ impl Remover {
             None => announce(ctx, &segment).await?,
         };
         self.shrink(ctx, segment.entries.end).await?;
-        let (mut pace, mut before) = (Pace::default(), first_stored);
+        let mut pace = Pace::default();
+        let mut before = first_stored;
         while before < segment.entries.end {
-            let (steps, mut writes) = (pace.steps(ctx.store.log_size()?), Vec::new());
+            let steps = pace.steps(ctx.store.log_size()?);
+            let mut writes = Vec::new();
             while before < segment.entries.end && (writes.len() as u64) < steps {
                 before = segment.entries.end.min(before + DROP_ENTRIES_MAX);
                 writes.push(ArchiveWrite::Drop { before, announced_by });
@@ -90,7 +92,8 @@ impl Remover {
             self.shrunk_at = None;
             return Ok(());
         };
-        let (mut pass, mut pace) = (ShrinkPass::new(Cutoff { before_entry, now }), Pace::default());
+        let mut pass = ShrinkPass::new(Cutoff { before_entry, now });
+        let mut pace = Pace::default();
         loop {
             let steps = 0..pace.steps(ctx.store.log_size()?);
             let read = || steps.map_while(|_| pass.next_batch(&*ctx.store).transpose()).collect::<Result<Vec<_>, _>>();

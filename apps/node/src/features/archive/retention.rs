@@ -62,7 +62,9 @@ impl fmt::Display for Hold {
 /// The time from which the retention of the entries before `end` runs. An entry dated in the future would block all
 /// drops until that date, so the time of a later entry replaces it: that entry cannot have been written earlier.
 pub(super) fn written_by(ctx: &ArchiveContext, end: u64) -> Result<UnixMillis, Refusal> {
-    let (last, size, now) = (end.saturating_sub(1), ctx.store.log_size()?, now());
+    let last = end.saturating_sub(1);
+    let size = ctx.store.log_size()?;
+    let now = now();
     let is_plausible = |time: &UnixMillis| *time <= now.plus(CLOCK_TOLERANCE_MS);
     if let Some(time) = ctx.store.segment_containing(last)?.map(|segment| segment.newest_at).filter(is_plausible) {
         return Ok(time);
@@ -80,7 +82,8 @@ pub(super) fn written_by(ctx: &ArchiveContext, end: u64) -> Result<UnixMillis, R
 /// This binary search serves reports. A drop checks each segment itself.
 pub(super) fn expired_before(ctx: &ArchiveContext, retention_ms: u64, segment_entries: u64) -> Result<u64, Refusal> {
     let first_stored = ctx.store.archive_marks()?.first_stored;
-    let (mut low, mut high) = (first_stored / segment_entries, ctx.store.log_size()? / segment_entries);
+    let mut low = first_stored / segment_entries;
+    let mut high = ctx.store.log_size()? / segment_entries;
     while low < high {
         let middle = low + (high - low).div_ceil(2);
         if written_by(ctx, middle * segment_entries)?.plus(retention_ms) <= now() {

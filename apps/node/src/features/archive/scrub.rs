@@ -39,10 +39,12 @@ impl Scrub {
 
     /// Checks one segment, if it is time to.
     pub(super) async fn step(&mut self, ctx: &Arc<ArchiveContext>) -> anyhow::Result<Progress> {
-        let (settings, was_damaged) = (ctx.settings()?, ctx.status.lock().damage.is_some());
+        let settings = ctx.settings()?;
+        let was_damaged = ctx.status.lock().damage.is_some();
         let suspect = ctx.archive.take_suspect();
         if let Some(entry) = suspect.filter(|entry| !was_damaged && settings.end_of_loss(*entry).is_none()) {
-            (self.entry, self.checked_at) = (entry, None);
+            self.entry = entry;
+            self.checked_at = None;
         }
         let segments = u32::try_from(ctx.marks()?.archived / settings.segment_entries).unwrap_or(u32::MAX);
         let shortest = timings().archive_probe;
@@ -85,7 +87,8 @@ impl Scrub {
 
 /// The first marked segment at or after an entry, skipping those that the operator has given up.
 fn segment_from(ctx: &ArchiveContext, mut entry: u64) -> anyhow::Result<Option<SegmentRow>> {
-    let (settings, marks) = (ctx.settings()?, ctx.marks()?);
+    let settings = ctx.settings()?;
+    let marks = ctx.marks()?;
     while let Some(end) = settings.end_of_loss(entry).filter(|_| entry < marks.first_stored) {
         entry = end;
     }

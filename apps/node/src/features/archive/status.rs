@@ -73,7 +73,8 @@ impl Status {
             Finding::warning(FindingKind::Archive, name.as_str(), message, format!("{remedy}; see {RUNBOOK}"))
         };
         let damage = self.damage.as_ref().map(|Damage { entries, detail }| {
-            let (first, last) = (entries.start, entries.end - 1);
+            let first = entries.start;
+            let last = entries.end - 1;
             let message = format!("entries {first} to {last} are damaged in the archive of {name} ({detail})");
             finding(message, "restore the files from a copy of the archive").critical_if(true)
         });
@@ -128,7 +129,8 @@ fn configured_retention_ms(ctx: &ArchiveContext) -> Option<u64> {
 
 /// The health findings. They name files and sinks, so only auditors may see them.
 pub fn findings(ctx: &ArchiveContext) -> Vec<Finding> {
-    let (name, status) = (ctx.name(), current(ctx));
+    let name = ctx.name();
+    let status = current(ctx);
     let lacks_edition = configured_retention_ms(ctx).is_some() && ctx.bundle().edition() < Edition::Three;
     let mut found = status.faults(name, Instant::now());
     found.extend(status.overdue(now()).chain(lacks_edition.then_some(&Hold::Edition)).map(|hold| {
@@ -199,7 +201,8 @@ mod tests {
 
     #[test]
     fn archive_that_never_responds_is_reported_without_an_outage() {
-        let (name, start) = (NodeName::parse("node-1").unwrap(), Instant::now());
+        let name = NodeName::parse("node-1").unwrap();
+        let start = Instant::now();
         let status = Status { waiting_since: Some(start), ..Status::default() };
         assert_eq!(status.faults(&name, start + WAIT_MAX / 2), []);
         let finding = status.faults(&name, start + WAIT_MAX).remove(0);
@@ -209,10 +212,12 @@ mod tests {
     #[test]
     fn rollback_check_that_stays_deferred_is_reported_at_both_nodes() {
         let [name, peer] = ["node-1", "node-2"].map(|name| NodeName::parse(name).unwrap());
-        let (fences, limit) = (Fences::default(), UNCHECKED_HEARTBEATS_MAX);
+        let fences = Fences::default();
+        let limit = UNCHECKED_HEARTBEATS_MAX;
         let after = |deferred: u64, unproven: u64| {
             fences.with_peer(&peer, |state| {
-                (state.deferred_heartbeats, state.unproven_heartbeats) = (deferred, unproven);
+                state.deferred_heartbeats = deferred;
+                state.unproven_heartbeats = unproven;
             });
             deferred_checks(&name, &fences)
         };

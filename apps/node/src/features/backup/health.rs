@@ -29,7 +29,9 @@ pub fn write_due_backups(ctx: &BackupContext) -> bool {
 
 /// Reads only memory. A backup that is merely due is not reported: if writing it fails, it becomes missing.
 pub fn findings(ctx: &BackupContext) -> Vec<Finding> {
-    let (name, items, same_key) = (ctx.name(), status::items(ctx), peers::with_same_recovery_key(ctx));
+    let name = ctx.name();
+    let items = status::items(ctx);
+    let same_key = peers::with_same_recovery_key(ctx);
     let missing = items.iter().filter(|(_, item)| matches!(item.state, BackupItemState::Missing { .. })).count();
     let inventory = ctx.backups.inventory();
     let is_faulty = inventory.fault.is_some()
@@ -46,7 +48,8 @@ pub fn findings(ctx: &BackupContext) -> Vec<Finding> {
 }
 
 fn drill(name: &NodeName, receipt: &Receipt, now: UnixMillis) -> Option<Finding> {
-    let (started, due) = (UnixMillis(receipt.started_ms), UnixMillis(receipt.passed_ms).plus(DRILL_INTERVAL_MS));
+    let started = UnixMillis(receipt.started_ms);
+    let due = UnixMillis(receipt.passed_ms).plus(DRILL_INTERVAL_MS);
     let (message, date) = match receipt.outcome {
         Outcome::Passed if now.plus(DRILL_WARNING_MS) < due => return None,
         Outcome::Passed => (format!("the next recovery drill of {name} is due by {due}"), due),

@@ -52,7 +52,8 @@ pub fn coverage_by_holder<'a>(
     ctx: &BackupContext,
     record: &'a KeyRecord,
 ) -> Vec<(&'a NodeName, Option<BackupCoverage>)> {
-    let (own_coverage, key) = (local_coverage(ctx, record), (record.name.to_string(), record.epoch.0));
+    let own_coverage = local_coverage(ctx, record);
+    let key = (record.name.to_string(), record.epoch.0);
     let backup_inventory = ctx.backups.inventory();
     let coverage_of = |holder: &NodeName| match backup_inventory.peers.get(holder) {
         _ if holder == ctx.name() => Some(own_coverage),
@@ -75,7 +76,9 @@ pub(super) fn holders_lacking_backup(ctx: &BackupContext, record: &KeyRecord, wa
 
 /// The peers that use the same recovery key as this node.
 pub(super) fn with_same_recovery_key(ctx: &BackupContext) -> Vec<String> {
-    let (own_key_id, bundle, backup_inventory) = (ctx.backups.key_id(), ctx.bundle(), ctx.backups.inventory());
+    let own_key_id = ctx.backups.key_id();
+    let bundle = ctx.bundle();
+    let backup_inventory = ctx.backups.inventory();
     let same =
         backup_inventory.peers.iter().filter(|(_, peer)| own_key_id.is_some() && peer.recovery_key == own_key_id);
     same.filter(|(name, _)| bundle.roster().node(name).is_some()).map(|(name, _)| name.to_string()).collect()

@@ -111,12 +111,14 @@ fn load_drill_receipt(ctx: &BackupContext, backup_dir: &BackupDir, full_scan: bo
         }
     };
     let mut state = ctx.backups.inventory();
-    (state.drill, state.drill_fault) = ((stamp, receipt), fault);
+    state.drill = (stamp, receipt);
+    state.drill_fault = fault;
 }
 
 fn read(ctx: &BackupContext, target: &BackupTarget, file: &str) -> Result<StoredBackup, String> {
     let backup = target.backup_dir.read(file).map_err(|error| error.to_string())?;
-    let (cluster, writer) = (&backup.label.cluster, &backup.label.node);
+    let cluster = &backup.label.cluster;
+    let writer = &backup.label.node;
     if (cluster, writer) != (&ctx.boot.cluster, ctx.name()) {
         return Err(format!(
             "{file} belongs to {writer} in cluster {cluster}: give each node its own backup directory"

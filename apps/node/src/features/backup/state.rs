@@ -38,7 +38,8 @@ pub struct StoredBackup {
 impl StoredBackup {
     /// Describes the backup in a file.
     pub fn from_backup(file: String, backup: &Backup) -> Self {
-        let (label, record) = (backup.label.clone(), share::record(backup).ok().map(Arc::new));
+        let label = backup.label.clone();
+        let record = share::record(backup).ok().map(Arc::new);
         Self {
             file,
             digest: backup.digest(),

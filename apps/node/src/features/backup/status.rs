@@ -32,13 +32,15 @@ pub fn set_backup_status(ctx: &BackupContext, key: &mut v1::Key) {
 
 /// This node's backups, limited to the key names that `is_visible` accepts.
 pub fn report(ctx: &BackupContext, is_visible: impl Fn(&str) -> bool) -> v1::GetBackupsResponse {
-    let (mut items, mut old) = (items(ctx), obsolete::shares(ctx));
+    let mut items = items(ctx);
+    let mut old = obsolete::shares(ctx);
     old.extend(ctx.backups.inventory().reported.values().flat_map(|(_, obsolete)| obsolete).cloned());
     items.retain(|(_, item)| is_visible(&item.name));
     items.sort_by(|(_, a), (_, b)| a.state.cmp(&b.state));
     let mut old: Vec<_> = old.into_iter().filter_map(|old| obsolete_to_proto(ctx, old, &is_visible)).collect();
     old.sort_by_key(|old| (!old.keep.is_empty(), old.made_ms));
-    let (key, same_key_peers) = (ctx.backups.key_id(), peers::with_same_recovery_key(ctx));
+    let key = ctx.backups.key_id();
+    let same_key_peers = peers::with_same_recovery_key(ctx);
     let inventory = ctx.backups.inventory();
     let unreadable = inventory.files.values().filter_map(|(_, stored)| stored.as_ref().err());
     let drill = inventory.drill.1.as_ref();
@@ -100,7 +102,8 @@ fn shares(ctx: &BackupContext) -> Vec<(BackupKind, BackupItem)> {
 
 fn state(ctx: &BackupContext, record: &KeyRecord) -> BackupItemState {
     let find = |kind| ctx.backups.find(&share::label(kind, record, ctx.name()));
-    let (share, certificate) = (find(BackupKind::Share), find(BackupKind::Certificate));
+    let share = find(BackupKind::Share);
+    let certificate = find(BackupKind::Certificate);
     let inventory = ctx.backups.inventory();
     let reason = match (share, certificate, inventory.share_errors.get(&record.name)) {
         (Some(share), Some(_), _) => return BackupItemState::BackedUp { created_at: share.created_at },
@@ -134,6 +137,7 @@ fn obsolete_to_proto(
     is_visible: impl Fn(&str) -> bool,
 ) -> Option<v1::OldBackup> {
     let stored = ctx.backups.file(&file).filter(|stored| is_visible(&stored.label.name))?;
-    let (digest, made_ms) = (stored.digest.0.to_vec(), stored.created_at.0);
+    let digest = stored.digest.0.to_vec();
+    let made_ms = stored.created_at.0;
     Some(v1::OldBackup { file, digest, made_ms, why: reason, keep: retain_reason.unwrap_or_default() })
 }

@@ -84,7 +84,8 @@ pub async fn signatures(
     query: &Query,
     replies: &mut Replies,
 ) -> Result<Vec<SignedMessage>, Refusal> {
-    let (name, roster) = (candidate.name, candidate.active.roster());
+    let name = candidate.name;
+    let roster = candidate.active.roster();
     replies.insert(ctx.name().clone(), Reply::Answered(vote::answer(ctx, name, query).await?));
     let peers = replies.iter().filter(|(node, reply)| *node != ctx.name() && reply.answer().is_some());
     let peers = peers.map(|(node, _)| node.clone()).collect();

@@ -52,7 +52,8 @@ fn newer<'a>(reported: impl Iterator<Item = (&'a NodeName, Option<u32>)>) -> BTr
 }
 
 fn refusal<'a>(edition: Edition, reported: impl Iterator<Item = (&'a NodeName, Option<u32>)>) -> Option<Refusal> {
-    let (mut older, mut unreported) = (Vec::new(), Vec::new());
+    let mut older = Vec::new();
+    let mut unreported = Vec::new();
     for (name, supported) in reported {
         match supported {
             None => unreported.push(name.as_str()),

@@ -62,7 +62,10 @@ pub(super) async fn ask(
 ) -> Result<Replies, Refusal> {
     let known = Arc::new(bundle::find(ctx, name)?.ok_or(Reason::BundleNotFound)?);
     let calls = peers.into_iter().map(|peer| {
-        let (task_ctx, known, to, query) = (ctx.clone(), known.clone(), peer.clone(), query.clone());
+        let task_ctx = ctx.clone();
+        let known = known.clone();
+        let to = peer.clone();
+        let query = query.clone();
         // Spawn a task, so that the call continues after the timeout.
         let work = tokio::spawn(async move { announce_to(&task_ctx, &known, &to, &query).await });
         async move {
@@ -183,7 +186,8 @@ pub fn activations(
 ) -> Result<v1::FetchActivationsResponse, Refusal> {
     let mut known = bundle::all(ctx)?;
     known.retain(|known| known.row.activated.is_some());
-    let (mut activations, mut after) = (Vec::new(), request.after.clone());
+    let mut activations = Vec::new();
+    let mut after = request.after.clone();
     while let Some(next) = known.iter().find(|k| k.row.previous.is_some_and(|p| p.0 == after.as_slice())) {
         let votes = certificate(next)?.map(|c| c.votes).unwrap_or_default();
         let BundleName { version, digest } = next.row.bundle;

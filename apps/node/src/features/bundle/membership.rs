@@ -73,7 +73,8 @@ fn lost_keys(ctx: &BundleContext, before: &Roster, after: &Roster) -> Vec<KeyNam
         ctx.hsm_keys.all().into_iter().filter(|h| h.state() == KeyState::Active && is_removed(&h.record.home));
     let is_signer = |roster: &Roster, name: &NodeName| roster.signers().any(|signer| signer.name == *name);
     let below_threshold = ctx.keys.all().into_iter().filter(|entry| {
-        let (key, holders) = (&entry.record.name, &entry.record.participants);
+        let key = &entry.record.name;
+        let holders = &entry.record.participants;
         let has_share = |holder: &NodeName| {
             let state = if holder == ctx.name() {
                 ctx.shares.health().own(key)

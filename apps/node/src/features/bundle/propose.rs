@@ -118,7 +118,8 @@ pub(super) async fn store(ctx: &Arc<BundleContext>, bytes: &[u8], source: Source
     // A membership change needs the operators' consent instead of a time lock.
     let due = if is_restrictive || !change.is_empty() { at } else { at.plus(delay_ms(ctx, &active)) };
     let due = scheduled_start.map_or(due, |start| start.max(due));
-    let (envelope, previous) = (bytes.to_vec(), active.digest());
+    let envelope = bytes.to_vec();
+    let previous = active.digest();
     let entry =
         ctx.log_entry(EventBody::Bundle(BundleEvent::Seen { envelope: envelope.clone(), restrictive: is_restrictive }));
     let write =
@@ -214,7 +215,8 @@ pub async fn activate_certified(
         .roster()
         .verify_with_history(|past_roster| certificate.verify(past_roster))
         .map_err(|_| protocol_violation())?;
-    let (name, previous) = (vote.bundle, active.digest());
+    let name = vote.bundle;
+    let previous = active.digest();
     if bundle::find(ctx, name)?.is_some_and(|known| known.row.activated.is_some() || known.row.previous.is_none()) {
         return Ok(false);
     }

@@ -178,7 +178,8 @@ impl Reply {
 pub fn check_quorum(quorum: &Quorum, replies: &Replies) -> Result<(), Refusal> {
     let of_voters = replies.iter().filter(|(node, _)| quorum.voters().contains(*node));
     let (agreeing, missing): (Vec<_>, Vec<_>) = of_voters.partition(|(_, reply)| reply.agrees());
-    let (needed, available) = (quorum.votes(), agreeing.len());
+    let needed = quorum.votes();
+    let available = agreeing.len();
     if available >= needed {
         return Ok(());
     }

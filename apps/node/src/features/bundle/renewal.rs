@@ -72,7 +72,8 @@ pub(super) fn review(
     active: &Bundle,
     mut all: Vec<KnownBundle>,
 ) -> Result<Vec<KnownBundle>, Refusal> {
-    let (mut renewals, mut preferred) = (Vec::new(), None);
+    let mut renewals = Vec::new();
+    let mut preferred = None;
     for known in all.iter_mut().rev() {
         if is_pending(ctx, known)? {
             let Outline { validity, files_digest } = outline(ctx, &known.row)?;

@@ -81,7 +81,8 @@ pub fn simulate(
             if let Some(blocked) = limits::usage::blocked(ctx, &counted, at) {
                 out.errors.push(blocked.to_string());
                 if matches!(evaluation.decision, Decision::Permit { .. }) {
-                    (out.verdict, out.reason) = ("deny".into(), Reason::ClockSkew.as_str().into());
+                    out.verdict = "deny".into();
+                    out.reason = Reason::ClockSkew.as_str().into();
                 }
             }
             Ok(v1::Judgement { uncounted, ..out })
@@ -157,7 +158,8 @@ pub fn evaluation_to_proto(
     let (mut verdict, mut reason) = verdict_and_reason(&evaluation.decision);
     let is_exhausted = usage.is_some_and(|buckets| buckets.iter().any(|bucket| bucket.available_at.is_some()));
     if is_exhausted && verdict == "permit" {
-        (verdict, reason) = ("deny", Some(Reason::VelocityLimit));
+        verdict = "deny";
+        reason = Some(Reason::VelocityLimit);
     }
     let mut out = v1::Judgement {
         bundle: bundle.digest().0.to_vec(),

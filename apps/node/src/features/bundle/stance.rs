@@ -26,7 +26,8 @@ pub struct Candidate {
 impl Candidate {
     /// Fails with `BUNDLE_SETTLED` if the bundle's predecessor is no longer active.
     pub async fn load(ctx: &Arc<BundleContext>, known: KnownBundle) -> Result<Self, Refusal> {
-        let (name, active) = (known.row.bundle, ctx.bundle());
+        let name = known.row.bundle;
+        let active = ctx.bundle();
         if known.row.previous != Some(active.digest()) {
             return Err(match known.state {
                 BundleState::Vetoed => vetoed(&known),

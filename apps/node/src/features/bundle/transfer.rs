@@ -50,7 +50,8 @@ pub(super) async fn receive(
     source: Source,
 ) -> Result<(), Refusal> {
     let lock = ctx.transfers.receiving.lock().entry(from.clone()).or_default().clone();
-    let (ctx, from) = (ctx.clone(), from.clone());
+    let ctx = ctx.clone();
+    let from = from.clone();
     let work = async move {
         let guard = lock.lock_owned().await;
         let task = tokio::spawn(async move {

@@ -45,7 +45,8 @@ async fn check_final(ctx: &Arc<BundleContext>, name: BundleName, replies: &Repli
     if known.row.previous != Some(active.digest()) {
         return Ok(());
     }
-    let (roster, removed) = (active.roster(), Candidate::load(ctx, known).await?.change.removed);
+    let roster = active.roster();
+    let removed = Candidate::load(ctx, known).await?.change.removed;
     let blocks = |node: &NodeName| replies.get(node).is_some_and(|reply| reply.has_reason(Reason::BundleVetoed));
     let is_blocked = |excluded| {
         let quorum = quorum_without(roster, excluded);

@@ -18,7 +18,8 @@ use tally_ports::store::{BundleWrite, RoundRow, Write, WriteBatch};
 
 /// Answers a query from this node or a peer.
 pub async fn answer(ctx: &Arc<BundleContext>, name: BundleName, query: &Query) -> Result<Answer, Refusal> {
-    let (ctx, query) = (ctx.clone(), query.clone());
+    let ctx = ctx.clone();
+    let query = query.clone();
     // A task of its own holds the lock until the write has ended, even if the caller disconnects.
     let work = tokio::spawn(async move {
         let _lock = ctx.proposals.write_lock().await;
@@ -30,7 +31,8 @@ pub async fn answer(ctx: &Arc<BundleContext>, name: BundleName, query: &Query) -
             }
             refusal
         });
-        let (next_round, has_permanent_vote) = (position.voter.next_number(name), position.permanent_vote.is_some());
+        let next_round = position.voter.next_number(name);
+        let has_permanent_vote = position.permanent_vote.is_some();
         Ok(Answer { outcome, next_round, has_permanent_vote })
     });
     work.await.map_err(|_| Reason::Bug)?
@@ -61,7 +63,8 @@ async fn decide(
     if let (Step::VoteWithoutRound, Some(voted), Some(_)) = (query.step, &known.row.vote, &known.row.activated) {
         return SignedMessage::decode(voted.as_slice()).map(Some).map_err(|_| Reason::Tampered.into());
     }
-    let (candidate, voter) = (Candidate::load(ctx, known).await?, position.voter);
+    let candidate = Candidate::load(ctx, known).await?;
+    let voter = position.voter;
     let vote = statement(ctx, &candidate, query);
     // A veto is the reason that the caller needs most, whatever else is in the way.
     let prefer_veto = |refusal| candidate.check_not_vetoed().err().unwrap_or(refusal);
@@ -90,7 +93,8 @@ async fn apply_rules(
     query: &Query,
     vote: &BundleVote,
 ) -> Result<Voter, Refusal> {
-    let (bundle, proof) = (candidate.name, proven_round(candidate, query));
+    let bundle = candidate.name;
+    let proof = proven_round(candidate, query);
     let willingness = candidate.check_willing(ctx, &vote.excluded, query.step).await;
     let stance = match (candidate.check_not_vetoed(), &willingness) {
         (Err(_), _) => Stance::Vetoed,
@@ -134,9 +138,12 @@ fn batch(
     query: &Query,
     message: SignedMessage,
 ) -> WriteBatch {
-    let (previous, bundle, kind) = (candidate.active.digest(), candidate.name, before.kind);
+    let previous = candidate.active.digest();
+    let bundle = candidate.name;
+    let kind = before.kind;
     let proof = proven_round(candidate, query).map(|_| query.proof.clone()).unwrap_or_default();
-    let (mut writes, mut events) = (Vec::new(), Vec::new());
+    let mut writes = Vec::new();
+    let mut events = Vec::new();
     let is_vote = !matches!(query.step, Step::Ready(_));
     if let Step::Ready(number) | Step::Vote(number) = query.step {
         let proof = is_vote.then(|| BundleCertificate { votes: proof.clone() }.encode_to_vec());

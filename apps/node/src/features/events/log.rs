@@ -46,7 +46,8 @@ pub fn reader(ctx: &Arc<EventsContext>, filter: Filter) -> Reader<NodeLog> {
 /// # Errors
 /// `PARAMETER_RANGE` for a cursor that this node cannot have given; `STORAGE`, `TAMPERED`.
 pub fn position(ctx: &EventsContext, since: &Since) -> Result<Position, Refusal> {
-    let (name, size) = (ctx.name(), ctx.sinks.outbox.log_end()?);
+    let name = ctx.name();
+    let size = ctx.sinks.outbox.log_end()?;
     let detail = match since {
         Since::Time(time) => return first_index_since(ctx, *time).map(Position::at),
         Since::Cursor(issuer, _) if issuer != name => {

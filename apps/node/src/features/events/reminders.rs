@@ -24,7 +24,8 @@ impl Reminders {
     /// # Errors
     /// `STORAGE`, `TAMPERED`.
     pub fn due(&self, ctx: &EventsContext, position: Position, form: CursorForm) -> Result<Vec<CloudEvent>, Refusal> {
-        let (active, at) = (ctx.bundle(), now());
+        let active = ctx.bundle();
+        let at = now();
         let Some(expiry) = active.header().validity.map(|validity| validity.not_after) else { return Ok(Vec::new()) };
         let name = BundleName { version: active.version(), digest: active.digest() };
         let void = renewal::current(&ctx.bundles).filter(|renewal| renewal.state == BundleState::Void);

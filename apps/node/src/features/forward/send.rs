@@ -38,7 +38,8 @@ pub(super) async fn send_once(
     cleared: &ClearedPermit<ForwardCall>,
     running: &RunningRequest,
 ) -> Result<v1::ForwardResponse, Refusal> {
-    let (call, processor) = (cleared.operation(), forward.route.processor());
+    let call = cleared.operation();
+    let processor = forward.route.processor();
     let has_use_limit = forward.row.uses_left.is_some();
     if has_use_limit {
         hsm_backup::check_backup_dir(&ctx.hsm_backup)?;
@@ -48,7 +49,8 @@ pub(super) async fn send_once(
 
     // The store checks again, in this write, that the card token is usable.
     let count_use = VaultWrite::Use { domain: forward.loaded.domain.clone(), token: call.token.clone(), at: now() };
-    let (writes, provisional) = (vec![Write::Vault(count_use)], StoredResult::sending().to_bytes());
+    let writes = vec![Write::Vault(count_use)];
+    let provisional = StoredResult::sending().to_bytes();
     let batch = cleared.sending_batch(writes, processor.clone(), provisional.clone(), &ctx.boot, now());
     if let Err(refusal) = running.record(batch).await {
         // Nothing is sent, and a repetition must not go without its CVV.

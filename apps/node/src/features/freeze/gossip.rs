@@ -236,7 +236,8 @@ mod tests {
     fn lifting_freezes_between_pages_does_not_skip_other_freezes() {
         for lifted in [0..0, 0..1, 63..64, 64..65, 150..200, 10..140, 0..200] {
             let mut list: Vec<_> = (0..200).map(signed_freeze).collect();
-            let (mut pages, mut received) = (PageCursor::default(), Vec::new());
+            let mut pages = PageCursor::default();
+            let mut received = Vec::new();
             for round in 0.. {
                 let page: Vec<_> = list.iter().skip(pages.skip.try_into().unwrap()).take(PAGE_SIZE).cloned().collect();
                 received.extend(page.clone());

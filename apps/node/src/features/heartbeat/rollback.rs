@@ -37,7 +37,8 @@ pub fn signatures_for(ctx: &HeartbeatContext, peer: &NodeName) -> Result<v1::Sig
 /// # Errors
 /// `STORAGE`, `TAMPERED`: the log cannot be read.
 pub fn check_own_signatures(ctx: &HeartbeatContext, peer: &NodeName, signed: v1::SignedByNode) -> Result<(), Refusal> {
-    let (size, signed) = (signed.size, wire::signed_from_proto(signed));
+    let size = signed.size;
+    let signed = wire::signed_from_proto(signed);
     let comparison = compare(ctx, peer, &signed)?;
     let is_deferred = matches!(comparison, Comparison::Deferred);
     let was_deferred = ctx.fences.with_peer(peer, |state| {
@@ -65,7 +66,9 @@ pub fn check_own_signatures(ctx: &HeartbeatContext, peer: &NodeName, signed: v1:
             }
         }
         Comparison::Intact => ctx.fences.with_peer(peer, |state| {
-            (state.lost_state, state.record.has_seen_lost_state, state.seen_entries) = (None, false, size);
+            state.lost_state = None;
+            state.record.has_seen_lost_state = false;
+            state.seen_entries = size;
         }),
         // The last verdict stands, so an unreadable archive neither stops this node nor lets it resume.
         Comparison::Deferred => ctx.fences.with_peer(peer, |state| state.seen_entries = size),
@@ -187,8 +190,9 @@ pub async fn log_acceptance(
     let is_new = ctx.fences.with_peer(peer, |state| {
         let is_new = state.record.received_acceptance != digest;
         if is_new {
-            (state.record.received_acceptance, state.record.has_seen_lost_state, state.record.has_accepted) =
-                (digest, false, true);
+            state.record.received_acceptance = digest;
+            state.record.has_seen_lost_state = false;
+            state.record.has_accepted = true;
             state.record.unchecked_entry = None;
         }
         is_new

@@ -201,7 +201,8 @@ fn sources(
     files: &[StoredBackup],
     newest_at: UnixMillis,
 ) -> anyhow::Result<BTreeMap<KeyName, Source>> {
-    let (machines, mut manifests) = (Machine::all(ctx.bundle().roster(), ctx.name()), Vec::new());
+    let machines = Machine::all(ctx.bundle().roster(), ctx.name());
+    let mut manifests = Vec::new();
     for StoredBackup { file, .. } in files.iter().filter(|stored| stored.label.kind == BackupKind::Manifest) {
         let (machine, manifest) = Manifest::verify(&backup_dir.read(file)?).with_context(|| file.clone())?;
         ensure!(
@@ -212,7 +213,8 @@ fn sources(
         );
         manifests.push((machine, manifest));
     }
-    let (mut sources, mut skipped) = (BTreeMap::new(), false);
+    let mut sources = BTreeMap::new();
+    let mut skipped = false;
     for machine in &machines {
         let is_own = *machine.identity() == ctx.hsm.identity();
         // A machine has one manifest for each recovery key that it has had.
@@ -329,7 +331,8 @@ async fn begin(
 ) -> anyhow::Result<()> {
     let ManifestEntry { file, newest_at, .. } = manifest_entry;
     let (image, standby_copies) = install(ctx, decryptor, key, |_| true).await?;
-    let (name, versions) = (key.record.name.clone(), image.versions.iter().filter_map(VersionImage::read).collect());
+    let name = key.record.name.clone();
+    let versions = image.versions.iter().filter_map(VersionImage::read).collect();
     batch.log_entries.push(ctx.log_entry(EventBody::HsmKeyRestored(HsmKeyRestored {
         key: name.clone(),
         file_digest: file,

@@ -85,7 +85,8 @@ fn absent_state(writer: &BackupWriter, name: &KeyName, former_files: &[StoredBac
 }
 
 fn state(writer: &BackupWriter, record: &HsmKeyRecord) -> BackupItemState {
-    let (name, kind) = (&record.name, backup_kind(record));
+    let name = &record.name;
+    let kind = backup_kind(record);
     let missing = |reason: &str| BackupItemState::Missing { reason: reason.into() };
     if writer.ctx.backup.backups().target().is_none() {
         return missing("the node has no [recovery] in its configuration");

@@ -111,7 +111,8 @@ pub async fn maintain(ctx: Arc<HsmBackupContext>, facts: Arc<dyn KeyFacts>) {
 impl BackupWriter {
     /// Runs one backup round. Returns the pause before the next.
     async fn round(&mut self, waiting: &mut Vec<Waiter>) -> anyhow::Result<Duration> {
-        let (ctx, started_at) = (self.ctx.clone(), RoundStart { time: now(), instant: Instant::now() });
+        let ctx = self.ctx.clone();
+        let started_at = RoundStart { time: now(), instant: Instant::now() };
         if ctx.backup.backups().target().is_none() {
             return Ok(timings().hsm_backup);
         }
@@ -184,7 +185,8 @@ impl BackupWriter {
     /// Writes a key's changed pages, and then the key file if no changed pages remain.
     async fn save(&mut self, name: &KeyName, existing_files: &HashSet<Digest>) -> anyhow::Result<()> {
         self.incomplete_keys.insert(name.clone());
-        let (ctx, key_name) = (self.ctx.clone(), name.clone());
+        let ctx = self.ctx.clone();
+        let key_name = name.clone();
         let unsaved =
             tokio::task::spawn_blocking(move || ctx.vault_store.unsaved_changes(&key_name, PAGES_MAX)).await??;
         let mut pages = Vec::new();
@@ -220,13 +222,12 @@ impl BackupWriter {
     async fn write_key(&mut self, image: KeyImage, changes: u64) -> anyhow::Result<(SavedFile, CompleteBackup)> {
         let record = HsmKeyRecord::from_bytes(&image.record)?;
         let copies = image.copies.iter().filter_map(|copy| copy.object.as_slice().try_into().ok()).collect();
-        let (generation, recovery_key) = (
-            self.generation().await?,
-            self.ctx.backup.backups().key_id().context("the node has no recovery key; set `key` under [recovery]")?,
-        );
+        let generation = self.generation().await?;
+        let recovery_key =
+            self.ctx.backup.backups().key_id().context("the node has no recovery key; set `key` under [recovery]")?;
         let draft = self.machine.key_draft(&record, &image, generation, recovery_key, &mut fresh_rng());
-        let (without_copy, recovery_key_check) =
-            (hsm_backup::keys_without_backup(&image), hsm_backup::check_recovery_key(&image, recovery_key));
+        let without_copy = hsm_backup::keys_without_backup(&image);
+        let recovery_key_check = hsm_backup::check_recovery_key(&image, recovery_key);
         let digest = backup::store(&self.ctx.backup, draft).await?.digest;
         let files = image.pages.iter().filter_map(|page| Digest::from_slice(&page.digest)).chain([digest]).collect();
         let complete_at = self.complete_backups.get(&record.name).and_then(|before| before.complete_at);

@@ -68,7 +68,8 @@ impl KekMaintenance {
         for _ in 0..TRANSFERS_MAX {
             let unfrozen = |kek: &KeyName| ctx.freezes.ledger().check(kek).is_ok();
             let Some(standby_copy) = ctx.keks.untransferred(unfrozen) else { break };
-            let (kek, version) = (standby_copy.kek.clone(), standby_copy.version.number);
+            let kek = standby_copy.kek.clone();
+            let version = standby_copy.version.number;
             match copy_to_standby(ctx, standby_copy).await {
                 Ok(()) if self.replication_backoff.record_success() => {
                     tracing::info!("the standby HSM accepts KEK versions again")

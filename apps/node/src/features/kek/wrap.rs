@@ -70,7 +70,8 @@ impl Work for Wrap {
         cleared: ClearedPermit<Self::Operation>,
         running: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
-        let (kek, bundle) = (cleared.intent().key.clone(), cleared.verified().bundle());
+        let kek = cleared.intent().key.clone();
+        let bundle = cleared.verified().bundle();
         let (job, in_progress) = cleared.into_job();
         if let Job::Generate { params: wrap_params, .. }
         | Job::Encrypt { params: wrap_params, .. }

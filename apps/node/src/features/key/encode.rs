@@ -13,7 +13,9 @@ use tally_proto::v1;
 /// A threshold key as clients see it.
 pub fn key_to_proto(entry: &KeyEntry, certificate: Option<&KeyCertificate>) -> v1::Key {
     let record = &entry.record;
-    let (scheme, root, chain_code) = (record.scheme, &record.public_key, &record.chain_code);
+    let scheme = record.scheme;
+    let root = &record.public_key;
+    let chain_code = &record.chain_code;
     let (xpub, evm_address) = match scheme {
         Scheme::EcdsaSecp256k1 => (tally_mpc::xpub(root, chain_code), tally_chains::evm_address(root)),
         Scheme::Taproot => (tally_mpc::xpub(root, chain_code), Ok(String::new())),

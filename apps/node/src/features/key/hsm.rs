@@ -89,7 +89,8 @@ impl Work for CreateHsmKey {
         tracing::info!(key = %record.name, algorithm = record.algorithm(), "key is active in the HSM");
         let entry = ctx.hsm_keys.put(record, Some(certificate));
         if cleared.approvals().is_empty() {
-            let (ctx, active) = (ctx.clone(), entry.clone());
+            let ctx = ctx.clone();
+            let active = entry.clone();
             tokio::spawn(async move { names::announce(&ctx, &active).await });
         } else {
             // A peer accepts the result only if it has the quorum certificate.

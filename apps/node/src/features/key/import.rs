@@ -90,7 +90,8 @@ impl Import {
                 others.insert(record.name.clone(), Arc::new(record));
             }
             others.remove(name);
-            let (others, in_hsms) = (others.values().map(|record| &**record).collect::<Vec<_>>(), ctx.hsm_keys.all());
+            let others = others.values().map(|record| &**record).collect::<Vec<_>>();
+            let in_hsms = ctx.hsm_keys.all();
             check_not_held(params, &others, in_hsms.iter().map(|entry| &*entry.record))
         })
     }

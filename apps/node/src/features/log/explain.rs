@@ -81,8 +81,10 @@ pub fn explain(
 }
 
 fn request_history(ctx: &LogContext, row: &RequestRow, detail_level: DetailLevel) -> Result<RequestHistory, Refusal> {
-    let (first, last) = (row.reserved_id.at.minus(SLACK_MS), row.updated_at.plus(SLACK_MS));
-    let (tenant, request) = (&row.reserved_id.tenant, row.reserved_id.request);
+    let first = row.reserved_id.at.minus(SLACK_MS);
+    let last = row.updated_at.plus(SLACK_MS);
+    let tenant = &row.reserved_id.tenant;
+    let request = row.reserved_id.request;
     // The margin alone is no reason to depend on the archive.
     let from = match ctx.audit_log.store().origin(tenant, &request)?.and_then(|origin| origin.first_entry) {
         Some(first_entry) => history::first_stored_index_since(ctx, first)?.min(first_entry),
@@ -106,7 +108,8 @@ fn archived_history(
     tombstone: &Tombstone,
     detail_level: DetailLevel,
 ) -> Result<RequestHistory, Refusal> {
-    let (id, began) = (&tombstone.reserved_id, Instant::now());
+    let id = &tombstone.reserved_id;
+    let began = Instant::now();
     let from = tombstone.first_entry.map_or_else(|| history::first_index_since(ctx, id.at.minus(SLACK_MS)), Ok)?;
     let mut found = RequestHistory::default();
     scan_requests(ctx, from..history::size(ctx)?, |entry| {
@@ -174,7 +177,8 @@ impl RequestHistory {
             ..v1::Decided::default()
         };
         if detail_level == DetailLevel::Rules {
-            (out.rule, out.condition) = (rule, condition);
+            out.rule = rule;
+            out.condition = condition;
             let bundle = load_bundle(ctx, logged.bundle);
             let envelopes: Vec<_> = self.approvals.iter().map(|approval| approval.envelope.clone()).collect();
             let approvals = ApprovalInput::Signed(logged.digest, &envelopes);

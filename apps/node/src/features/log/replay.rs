@@ -94,7 +94,8 @@ pub fn replay_with(
 ) -> Result<v1::ReplayCounts, Refusal> {
     let longest_ms = draft.limit_summaries().iter().map(|limit| horizon_ms(limit.window_ms)).max().unwrap_or(0);
     // Fix the end now, so that later log entries do not change any request's history.
-    let (from, end) = (history::first_index_since(ctx, since.minus(longest_ms))?, history::size(ctx)?);
+    let from = history::first_index_since(ctx, since.minus(longest_ms))?;
+    let end = history::size(ctx)?;
     let timelines = collect_timelines(ctx, from..end)?;
     let mut replay = Replay { ctx, draft, windows: Windows::default(), counts: v1::ReplayCounts::default() };
     scan_requests(ctx, from..end, |entry| {

@@ -79,7 +79,8 @@ pub fn intent(ctx: &LogContext, request: &LoggedRequest) -> Result<Option<Envelo
 /// # Errors
 /// `NOT_COSIGNED`, and as [`public::covering`].
 pub async fn prove(ctx: &LogContext, request: &LoggedRequest, min_cosignatures: usize) -> Result<Proof, Refusal> {
-    let (index, reserved) = (request.index, &request.reserved_id);
+    let index = request.index;
+    let reserved = &request.reserved_id;
     let cosigned = blocking::run(|| best_cosigned(ctx, index))?;
     let cosignatures = cosigned.as_ref().map_or(0, SignedNote::cosignature_count);
     if cosignatures < min_cosignatures {

@@ -72,8 +72,11 @@ impl Fixture {
     fn new() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let storage = FaultyFolder { folder: Folder::at(folder.path()), fault: Fault::None.into(), reads: 0.into() };
-        let (storage, archive) = (Arc::new(storage), Arc::<ArchiveHandle>::default());
-        let (cluster, node, key) = ("c".parse().unwrap(), "n".parse().unwrap(), ArchiveKey::generate().unwrap());
+        let storage = Arc::new(storage);
+        let archive = Arc::<ArchiveHandle>::default();
+        let cluster = "c".parse().unwrap();
+        let node = "n".parse().unwrap();
+        let key = ArchiveKey::generate().unwrap();
         archive.set(Archive::new(storage.clone(), &cluster, &node, key));
         archive.get().unwrap().create().unwrap();
         let store = Arc::new(SqliteStore::open(&folder.path().join("store")).unwrap());
@@ -126,7 +129,9 @@ impl Fixture {
 
 #[test]
 fn entries_and_proofs_are_the_same_before_during_and_after_a_drop() {
-    let (fixture, all, is_dropped) = (Fixture::archived(), leaves(1_100), AtomicBool::new(false));
+    let fixture = Fixture::archived();
+    let all = leaves(1_100);
+    let is_dropped = AtomicBool::new(false);
     let compare = || {
         let log = fixture.reader();
         for (from, limit) in [(302, 3), (255, 2), (1_020, 8), (0, 2_000), (1_100, 1), (5, 0)] {
@@ -149,7 +154,8 @@ fn entries_and_proofs_are_the_same_before_during_and_after_a_drop() {
         dropped.and(reading.join()).unwrap();
     });
     compare();
-    let (log, reads) = (fixture.reader(), fixture.storage.reads.load(Ordering::Relaxed));
+    let log = fixture.reader();
+    let reads = fixture.storage.reads.load(Ordering::Relaxed);
     (512..768).rev().for_each(|index| drop(log.entry(index).unwrap()));
     assert_eq!(fixture.storage.reads.load(Ordering::Relaxed) - reads, 2, "a block's index and its entries");
 }
@@ -178,7 +184,8 @@ fn a_faulty_archive_has_its_own_error_and_affects_only_dropped_entries() {
 fn heartbeats_do_not_wait_for_a_hung_archive_and_get_their_answer_later() {
     let fixture = Fixture::archived();
     fixture.drop_segments();
-    let (log, hung) = (fixture.reader(), fixture.storage.fault.write());
+    let log = fixture.reader();
+    let hung = fixture.storage.fault.write();
     for _ in 0..100 {
         assert_eq!(log.root_without_waiting(700).unwrap(), None);
         assert_eq!(log.consistency_without_waiting(700, 1_100).unwrap(), None);
@@ -201,8 +208,10 @@ fn a_block_hash_that_the_checkpoint_does_not_cover_is_not_used() {
 
 #[test]
 fn an_upgraded_store_gets_the_same_hashes_as_a_new_one_and_proves_recent_entries_meanwhile() {
-    let (mut fixture, all) = (Fixture::new(), leaves(67_000));
-    let (old, new) = (fixture.grow_to(66_000), fixture.grow_to(67_000));
+    let mut fixture = Fixture::new();
+    let all = leaves(67_000);
+    let old = fixture.grow_to(66_000);
+    let new = fixture.grow_to(67_000);
     fixture.commit(Write::TreeHashes(new), Vec::new());
     let log = fixture.reader();
     assert_eq!(log.consistency(66_100, 67_000).unwrap(), merkle::consistency_proof(&all, 66_100).unwrap());

@@ -56,8 +56,10 @@ impl JoinedSession {
         proposal: Proposal,
         session: SessionKey,
     ) -> Result<Self, Refusal> {
-        let (change, me) = (permit.operation(), ctx.name());
-        let (members, key) = (change.members(&proposal, me, now())?, &change.from().name);
+        let change = permit.operation();
+        let me = ctx.name();
+        let members = change.members(&proposal, me, now())?;
+        let key = &change.from().name;
         members.others().try_for_each(|(_, peer)| ctx.peers.check_fence(peer))?;
         if let Some(banned) = ctx.bans.find_banned(key, &members.names()) {
             return Err(Refusal::new(Reason::PeerBanned).with("peer", banned.as_str()));
@@ -75,7 +77,8 @@ impl JoinedSession {
             return Err(Reason::KeyChanging.into());
         }
         let handle = ctx.sign.sessions().open(session, &members)?;
-        let (boot, engine) = (ctx.boot.clone(), ctx.bundle().ecdsa_engine());
+        let boot = ctx.boot.clone();
+        let engine = ctx.bundle().ecdsa_engine();
         Ok(Self { lock, handle, inputs: SharesInputs { permit, boot, engine, proposal, members, share } })
     }
 
@@ -83,8 +86,9 @@ impl JoinedSession {
     /// unreachable.
     pub(super) async fn run(self, ctx: &Arc<ReshareContext>) -> Result<PreparedRecord, FailedSession> {
         let Self { lock: _lock, handle, inputs } = self;
-        let (key, members, inbox) =
-            (inputs.permit.intent().key.clone(), inputs.members.clone(), handle.inbox_sender.clone());
+        let key = inputs.permit.intent().key.clone();
+        let members = inputs.members.clone();
+        let inbox = handle.inbox_sender.clone();
         let (session, first) = SharesSession::start(inputs, &mut fresh_rng());
         let driver = drive(&ctx.sign, handle.into(), key.clone(), members.me().get(), members.names(), session, first);
         let mut driver = std::pin::pin!(driver);
@@ -112,7 +116,8 @@ pub(super) async fn lock(ctx: &ReshareContext, key: &KeyName) -> Result<OwnedMut
 /// changes would be certified, and the later would undo the earlier. Any two quorums share a node that makes this
 /// check.
 async fn check_no_competing_change(ctx: &Arc<ReshareContext>, permit: &Permit) -> Result<(), Refusal> {
-    let (from, own_request) = (permit.operation().from(), permit.intent().request_id);
+    let from = permit.operation().from();
+    let own_request = permit.intent().request_id;
     let competing_change = ctx
         .shares
         .epochs()
@@ -196,7 +201,8 @@ pub(super) async fn vote_for_epoch(
         ctx.keys.unseal(record, ctx.name(), &*ctx.store, &*ctx.hsm).await?;
     }
     commit(ctx, batch).await?;
-    let (request, from) = (permit.intent().request_id, permit.operation().from().epoch);
+    let request = permit.intent().request_id;
+    let from = permit.operation().from().epoch;
     ctx.shares
         .epochs()
         .record_vote(&record.name, VotedChange { request, from, to: record.epoch, leader: leader.clone() });

@@ -59,7 +59,8 @@ async fn store(
     vote: RetirementVote,
     certificate: RetirementCertificate,
 ) -> Result<KeyName, Refusal> {
-    let (key, retirement) = (vote.key.clone(), vote.stage);
+    let key = vote.key.clone();
+    let retirement = vote.stage;
     request::look_up_key(ctx, &key).await;
     let _lock = ctx.write_lock.lock().await;
     if is_known(ctx, &vote) {
@@ -70,7 +71,8 @@ async fn store(
         key.clone(),
         RetirementWrite::Certified { stage: retirement, certificate: certificate.encode_to_vec() },
     )];
-    let (tenant, request) = (vote.tenant.clone(), vote.request_id);
+    let tenant = vote.tenant.clone();
+    let request = vote.request_id;
     if ctx.store.request(&tenant, &request)?.is_some_and(|row| row.reserved_id.intent_digest == vote.intent) {
         writes.push(Write::Complete { tenant, request, result: vote.to_bytes(), at: now() });
     }

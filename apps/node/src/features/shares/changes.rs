@@ -87,7 +87,8 @@ impl Epochs {
 
     /// Removes and returns the keys that are due.
     pub fn take_due(&self) -> Vec<(KeyName, Option<Epoch>)> {
-        let (mut due, now) = (self.due.lock(), Instant::now());
+        let mut due = self.due.lock();
+        let now = Instant::now();
         due.extract_if(.., |_, (at, _)| *at <= now).map(|(key, (_, reported_epoch))| (key, reported_epoch)).collect()
     }
 }

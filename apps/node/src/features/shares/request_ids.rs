@@ -61,7 +61,8 @@ pub fn page(ctx: &SharesContext, request: &v1::FetchKeyIdsRequest) -> Result<v1:
             || !matches!(row.state, RequestState::Refused(_))
             || !ctx.store.attempts(&tenant, &request)?.is_empty()
         {
-            let (request_id, intent_digest) = (request.0.to_vec(), intent_digest.0.to_vec());
+            let request_id = request.0.to_vec();
+            let intent_digest = intent_digest.0.to_vec();
             page.ids.push(v1::TakenId { request_id, intent_digest, client: client.to_string() });
         }
     }
@@ -183,7 +184,8 @@ async fn copy_tombstones(
     request: v1::FetchKeyIdsRequest,
     mut copied: u64,
 ) -> Result<(), Refusal> {
-    let (mut cursor, mut failures) = (Vec::new(), 0);
+    let mut cursor = Vec::new();
+    let mut failures = 0;
     for _ in 0..PAGES_MAX {
         let query = v1::FetchKeyIdsRequest { tombstones_after: Some(cursor.clone()), ..request.clone() };
         let response = ctx.peers.call(holder, |mut p| async move { p.fetch_key_ids(query).await }).await;
@@ -213,8 +215,8 @@ fn write_for(
     former_record: &KeyRecord,
     is_synced: bool,
 ) -> Result<Option<Write>, Refusal> {
-    let (tenant, request) =
-        (&former_record.tenant, RequestId::from_slice(&id.request_id).ok_or(Reason::ProtocolViolation)?);
+    let tenant = &former_record.tenant;
+    let request = RequestId::from_slice(&id.request_id).ok_or(Reason::ProtocolViolation)?;
     if ctx.store.inherited_request((tenant, &request))?.is_some() {
         return Ok(None);
     }

@@ -97,7 +97,8 @@ pub(super) fn active_keys(ctx: &SharesContext) -> impl Iterator<Item = KeyEntry>
 pub fn key_signers(ctx: &SharesContext, is_visible: impl Fn(&Tenant) -> bool) -> Vec<v1::KeySigners> {
     let mut groups: BTreeMap<GroupKey, Vec<KeyName>> = BTreeMap::new();
     for entry in active_keys(ctx).filter(|entry| is_visible(&entry.record.tenant)) {
-        let (t, signers) = (entry.record.threshold.t(), signers(ctx, &entry));
+        let t = entry.record.threshold.t();
+        let signers = signers(ctx, &entry);
         let health = KeyHealth::from_signers(t, &signers);
         let signers = signers.into_iter().map(|signer| [signer.node, signer.share, signer.barred]).collect();
         groups.entry((health, t, signers)).or_default().push(entry.record.name.clone());
@@ -119,7 +120,8 @@ pub fn key_signers(ctx: &SharesContext, is_visible: impl Fn(&Tenant) -> bool) ->
 
 /// Returns, for metrics, the number of keys at each health level and the number of shares that each node has lost.
 pub fn count_by_health(ctx: &SharesContext) -> (BTreeMap<KeyHealth, usize>, BTreeMap<String, usize>) {
-    let (mut keys, mut lost) = (BTreeMap::new(), BTreeMap::new());
+    let mut keys = BTreeMap::new();
+    let mut lost = BTreeMap::new();
     for entry in active_keys(ctx) {
         let signers = signers(ctx, &entry);
         *keys.entry(KeyHealth::from_signers(entry.record.threshold.t(), &signers)).or_default() += 1;
@@ -146,7 +148,8 @@ mod tests {
 
     #[test]
     fn key_health_counts_usable_signers_and_unknown_shares_are_not_treated_as_lost() {
-        let (good, lost) = (("opens", ""), ("unsealable", ""));
+        let good = ("opens", "");
+        let lost = ("unsealable", "");
         assert_eq!(health(2, &[good, good, ("", "")]), KeyHealth::All);
         assert_eq!(health(2, &[good, good, lost]), KeyHealth::AtThreshold);
         assert_eq!(health(2, &[good, ("opens", "away"), ("missing", "")]), KeyHealth::BelowThreshold);

@@ -81,8 +81,10 @@ pub async fn drive<M: SessionMachine>(
     machine: M,
     first_actions: Vec<Action<M::Output>>,
 ) -> Result<M::Output, FailedSession> {
-    let (conflicts, stages) = (Vec::new(), StageTimer::begin(&ctx.metrics, M::NAME, machine.waiting_for().0));
-    let (ctx, SessionWithMarker { session_handle, check_marker, on_stall }) = (ctx.clone(), marked);
+    let conflicts = Vec::new();
+    let stages = StageTimer::begin(&ctx.metrics, M::NAME, machine.waiting_for().0);
+    let ctx = ctx.clone();
+    let SessionWithMarker { session_handle, check_marker, on_stall } = marked;
     let mut drive = Driver {
         on_stall,
         ctx,
@@ -123,7 +125,8 @@ pub(super) async fn drive_signature(
     inputs: SignInputs,
     presigned: Option<Presigned>,
 ) -> Result<SignResult, FailedSession> {
-    let (me, names) = (inputs.members.me().get(), inputs.members.names());
+    let me = inputs.members.me().get();
+    let names = inputs.members.names();
     let key = inputs.reserved.permit().subject().intent().key.clone();
     let (session, actions) = match presigned {
         Some(presigned) => SignSession::start_presigned(inputs, presigned),
@@ -143,7 +146,9 @@ pub(super) async fn drive_presigning(
     session_handle: SessionWithMarker,
     inputs: presign::PresignInputs,
 ) -> Result<(), FailedSession> {
-    let (key, me, names) = (inputs.record.name.clone(), inputs.members.me().get(), inputs.members.names());
+    let key = inputs.record.name.clone();
+    let me = inputs.members.me().get();
+    let names = inputs.members.names();
     let (session, actions) = on_wiped_stack(|| PresignSession::start(inputs, now(), &mut randomness::fresh_rng()));
     ctx.keys.end_pairings_if_outdated(session.record());
     drive(ctx, session_handle, key, me, names, session, actions).await
@@ -201,7 +206,8 @@ impl<M: SessionMachine> Driver<M> {
                 }
                 Action::RequestVotes { voters, envelope, approvals, body } => {
                     let request = limits::vote_request(&self.ctx, &envelope, &approvals, body);
-                    let (inbox, extra_time) = (&self.session_handle.inbox_sender, self.machine.extra_step_time());
+                    let inbox = &self.session_handle.inbox_sender;
+                    let extra_time = self.machine.extra_step_time();
                     limits::request_votes(&self.ctx, inbox, voters, &request, extra_time);
                 }
                 Action::Seal(request) => {
@@ -280,11 +286,15 @@ impl<M: SessionMachine> Driver<M> {
             Ok(locks) => locks,
             Err(error) => return Ok(Err(self.end(&error))),
         };
-        let (span, turn, runs_inline) = (tracing::Span::current(), QueuedBurst::new(), self.machine.is_cheap());
+        let span = tracing::Span::current();
+        let turn = QueuedBurst::new();
+        let runs_inline = self.machine.is_cheap();
         let turn = move || {
             // The locks are released after `end` has put a ban in force.
-            let (_locks, _entered) = (locks, span.entered());
-            let (mut this, turn) = (self, turn.start());
+            let _locks = locks;
+            let _entered = span.entered();
+            let mut this = self;
+            let turn = turn.start();
             let is_low_priority = this.machine.is_low_priority() && this.started_at.elapsed() < LOW_PRIORITY_MAX;
             let machine = &mut this.machine;
             let event = match &event {
@@ -325,8 +335,11 @@ impl<M: SessionMachine> Driver<M> {
             return;
         }
         failpoint::corrupt_if_set(stage, &mut bytes);
-        let (ctx, session, from) = (self.ctx.clone(), self.session_handle.session_id, self.my_index);
-        let (own_inbox, key) = (self.session_handle.inbox_sender.clone(), self.key.clone());
+        let ctx = self.ctx.clone();
+        let session = self.session_handle.session_id;
+        let from = self.my_index;
+        let own_inbox = self.session_handle.inbox_sender.clone();
+        let key = self.key.clone();
         let work = async move {
             if deliver(&ctx, &key, &to, session, from, bytes).await.is_err() {
                 // The session may have ended meanwhile, and then needs no report.

@@ -109,7 +109,8 @@ impl Host for NodeHost {
         // computation's wait time still measures the node's load.
         let burst = QueuedBurst::new();
         tokio::task::yield_now().await;
-        let (burst, done) = (burst.start(), catch_unwind(AssertUnwindSafe(work)));
+        let burst = burst.start();
+        let done = catch_unwind(AssertUnwindSafe(work));
         self.ctx.load.record_cpu_burst(burst.finish());
         done.map_err(|_| Reason::Bug.into())
     }
@@ -198,7 +199,8 @@ impl Host for NodeHost {
     }
 
     fn permit_batch(&self, permit: &Permit, origin: &IntentSender, mut extra_writes: Vec<Write>) -> WriteBatch {
-        let (ctx, verified) = (&self.ctx, permit.subject().verified());
+        let ctx = &self.ctx;
+        let verified = permit.subject().verified();
         extra_writes.extend(limits::bucket_name_writes(ctx, permit));
         let usage = || limits::usage::current(ctx, &permit.claimant(), permit.charges());
         decisions::permit_batch(

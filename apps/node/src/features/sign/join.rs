@@ -59,7 +59,8 @@ pub async fn propose_sign(
     match offload(ctx, verified.intent(), member::join(&host, leader, &verified, &proposal)).await? {
         ProposalResponse::Joined(joined) => drop(tokio::spawn(participate(ctx.clone(), joined).in_current_span())),
         ProposalResponse::Signed(reply) => {
-            (response.offer, response.partial) = (Some(messages::offer_to_proto(&reply.offer)), reply.partial);
+            response.offer = Some(messages::offer_to_proto(&reply.offer));
+            response.partial = reply.partial;
         }
         ProposalResponse::Voted(offer) => response.offer = Some(messages::offer_to_proto(&offer)),
         ProposalResponse::PresignatureMissing => response.out_of_stock = true,
@@ -108,7 +109,9 @@ async fn participate(
 ) {
     tracing::info!(attempt = inputs.attempt.0, "this node joins the signing session");
     let intent = inputs.reserved.permit().subject().intent();
-    let (key, tenant, request) = (intent.key.clone(), intent.tenant.clone(), intent.request_id);
+    let key = intent.key.clone();
+    let tenant = intent.tenant.clone();
+    let request = intent.request_id;
     inbox.on_stall = OnStall::TakeOver { leader: inputs.leader.clone(), tenant, request };
     // The driver has logged the failure and told the other members.
     if drive_signature(&ctx, inbox, inputs, presigned).await.is_ok() {

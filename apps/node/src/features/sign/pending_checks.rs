@@ -78,7 +78,9 @@ impl CheckMarker {
         let mut id = Digest([0; 32]);
         fresh_rng().fill_bytes(&mut id.0);
         ctx.checks.open()?;
-        let (key, epoch, peers) = (record.name.clone(), record.epoch, peers.to_vec());
+        let key = record.name.clone();
+        let epoch = record.epoch;
+        let peers = peers.to_vec();
         Ok(Self { ctx: ctx.clone(), id, key, epoch, peers, state: State::Open })
     }
 
@@ -127,7 +129,8 @@ impl Drop for CheckMarker {
             State::Failed => {}
             State::Open => {
                 let Ok(runtime) = Handle::try_current() else { return };
-                let (ctx, session) = (self.ctx.clone(), self.id);
+                let ctx = self.ctx.clone();
+                let session = self.id;
                 runtime.spawn(async move {
                     // If this write fails, the shutdown removes the marker.
                     drop(

@@ -71,7 +71,9 @@ pub(super) async fn wait_if_busy(ctx: &SignContext, key: &KeyName) {
 
 /// Refills the pool, one session at a time and round-robin over the keys.
 async fn fill(ctx: &SignContext, host: &NodeHost) {
-    let (mut backoffs, mut peers, mut reorder_at) = (HashMap::new(), Vec::new(), Instant::now());
+    let mut backoffs = HashMap::new();
+    let mut peers = Vec::new();
+    let mut reorder_at = Instant::now();
     loop {
         let next_round = tokio::time::Instant::now() + REFILL_EVERY;
         let shortfalls =

@@ -36,7 +36,8 @@ impl SkippedPeer {
 
     /// As [`Self::allows`], if enough signers and voters are reachable without `peer`.
     pub fn can_replace(&self, ctx: &SignContext, permit: &Permit, peer: &NodeName) -> bool {
-        let (record, bundle) = (permit.subject().record(), ctx.bundle());
+        let record = permit.subject().record();
+        let bundle = ctx.bundle();
         let is_ready = |node: &&NodeName| {
             let status = ctx.peers.status(node);
             *node == ctx.name() || *node != peer && status.reachable && !status.fenced && !status.syncing

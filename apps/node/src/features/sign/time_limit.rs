@@ -71,7 +71,8 @@ impl TimeLimit {
         end: Instant,
         work: impl Future<Output = Result<T, Refusal>> + Unpin,
     ) -> Result<T, Refusal> {
-        let (mut work, mut granted) = (work, Duration::ZERO);
+        let mut work = work;
+        let mut granted = Duration::ZERO;
         loop {
             if let Ok(outcome) = timeout_at(end + granted, &mut work).await {
                 return outcome;

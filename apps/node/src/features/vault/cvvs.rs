@@ -213,7 +213,8 @@ mod tests {
 
     #[test]
     fn borrowed_cvv_can_be_put_back_but_does_not_replace_a_newer_one() {
-        let (cvvs, acme) = (Cvvs::default(), domain("acme"));
+        let cvvs = Cvvs::default();
+        let acme = domain("acme");
         reserve(&cvvs, "acme", "123").unwrap().assign(&token(1));
         cvvs.borrow(&acme, &token(1)).unwrap().1.put_back(&token(1));
         let (cvv, cell) = cvvs.borrow(&acme, &token(1)).unwrap();
@@ -251,7 +252,8 @@ mod tests {
 
     #[test]
     fn full_domain_or_table_refuses_and_evicts_nothing() {
-        let (cvvs, cvv) = (Cvvs::default(), Cvv::parse(b"123").unwrap());
+        let cvvs = Cvvs::default();
+        let cvv = Cvv::parse(b"123").unwrap();
         for tenant in ["acme", "other"] {
             let full = domain(tenant);
             (0..DOMAIN_CVVS_MAX).for_each(|n| cvvs.reserve(&full, &cvv).unwrap().assign(&token(n)));

@@ -66,7 +66,8 @@ impl Work for ChangeDomain {
         cleared: ClearedPermit<Self::Operation>,
         running: &RunningRequest,
     ) -> Result<Self::Response, Refusal> {
-        let (Self(loaded), change) = (self, cleared.operation().change);
+        let Self(loaded) = self;
+        let change = cleared.operation().change;
         let response = v1::ChangeDomainResponse { rule: cleared.rule().into(), home: ctx.name().to_string() };
         if matches!(change, DomainChange::Retire(RotatedKey::Index, _))
             && cleared.verified().edition() >= Edition::Three
@@ -151,7 +152,8 @@ async fn shred(ctx: &Arc<VaultContext>, loaded: &LoadedDomain) -> Result<Vec<Wri
     let mode = loaded.mode().ok_or(Reason::DomainOneWay)?;
     check_no_rotation(ctx, loaded, RotationKind::DataKey)?;
     check_no_rotation(ctx, loaded, RotationKind::IndexKey)?;
-    let (domain, at) = (loaded.domain.clone(), now());
+    let domain = loaded.domain.clone();
+    let at = now();
     let kek = vault::new_kek(ctx, mode).await?;
     let number = loaded.keks.last().map_or(KekNumber::FIRST, |last| last.number.next());
     let wrapped = vault::new_data_key(ctx, loaded, kek, number).await?;

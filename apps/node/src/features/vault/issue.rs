@@ -116,7 +116,8 @@ impl Issuance {
     }
 
     async fn generate(&mut self, ctx: &Arc<VaultContext>, indices: Vec<usize>) -> Result<(), Refusal> {
-        let (checked, domain) = (&self.loaded.checked_spec, &self.loaded.domain);
+        let checked = &self.loaded.checked_spec;
+        let domain = &self.loaded.domain;
         let format = checked.spec().format;
         let mut generated: Vec<(usize, CardToken)> = Vec::with_capacity(indices.len());
         {

@@ -327,7 +327,8 @@ pub async fn retire_index(
     number: IndexKeyNumber,
 ) -> Result<bool, Refusal> {
     loop {
-        let (domain, at) = (loaded.domain.clone(), now());
+        let domain = loaded.domain.clone();
+        let at = now();
         let write = KeyWrite::RetireIndexKey { domain, number, fingerprints_max: PURGE_BATCH_MAX, at };
         if !retire(ctx, loaded, write).await? {
             return Ok(false);

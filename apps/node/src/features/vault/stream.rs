@@ -152,7 +152,8 @@ impl CardStream {
         first_row: u64,
         cards: Vec<v1::CardRow>,
     ) -> impl Future<Output = Result<PreparedCards, Refusal>> + Send + use<> {
-        let (ctx, client) = (ctx.clone(), self.cleared.intent().client.clone());
+        let ctx = ctx.clone();
+        let client = self.cleared.intent().client.clone();
         let loaded = ctx.vaults.load(&self.domain);
         async move {
             let line = cards.iter().map(|row| row.line).max().unwrap_or(0);
@@ -173,7 +174,9 @@ impl CardStream {
         prepared: PreparedCards,
     ) -> Result<Vec<v1::TokenizedRow>, Refusal> {
         let PreparedCards { first_row, issuance, line } = prepared;
-        let (import, rejected, lines_done) = (self.import(), self.rejected, self.lines_done);
+        let import = self.import();
+        let rejected = self.rejected;
+        let lines_done = self.lines_done;
         let issued = issuance
             .commit(ctx, |mut writes, issued| {
                 let tokens = issued.iter().filter_map(|issued| match issued {
@@ -299,7 +302,8 @@ impl CardStream {
 }
 
 fn read_row(ctx: &VaultContext, loaded: &LoadedDomain, row: v1::CardRow) -> Result<Card, Refusal> {
-    let (number, sent) = (SecretBytes::new(row.card), row.details.map(details::from_proto).unwrap_or_default());
+    let number = SecretBytes::new(row.card);
+    let sent = row.details.map(details::from_proto).unwrap_or_default();
     if !sent.is_empty() {
         details::check_accepted(ctx, loaded)?;
     }

@@ -125,7 +125,8 @@ impl Work for Update {
         let call = cleared.operation();
         for _ in 0..ATTEMPTS_MAX {
             let Prepared { write, revision, replaces_holder } = self.prepare_write(ctx, call).await?;
-            let (rule, home) = (cleared.rule().into(), ctx.name().to_string());
+            let rule = cleared.rule().into();
+            let home = ctx.name().to_string();
             let response = v1::UpdateCardResponse { rule, home, revision }.encode_to_vec();
             match running
                 .record(cleared.batch(Vec::from_iter(write), revision, response.clone(), &ctx.boot, now()))

@@ -67,12 +67,15 @@ struct Measured {
 /// demoted one shares the rank of the most distant.
 fn rank(mut peers: Vec<Measured>) -> BTreeMap<NodeName, usize> {
     peers.sort_by_key(|measured| measured.round_trip);
-    let (mut rank, mut nearest_of_rank, mut ranks) = (0, None, BTreeMap::new());
+    let mut rank = 0;
+    let mut nearest_of_rank = None;
+    let mut ranks = BTreeMap::new();
     for Measured { peer, round_trip, .. } in &peers {
         if let Some(time) = *round_trip {
             let nearest: &mut Duration = nearest_of_rank.get_or_insert(time);
             if time > *nearest + *nearest / 4 + MARGIN {
-                (rank, *nearest) = (rank + 1, time);
+                rank = rank + 1;
+                *nearest = time;
             }
         }
         ranks.insert(peer.clone(), rank);
@@ -98,7 +101,8 @@ impl Peers {
 
     /// Returns each peer's rank by distance. The nearest have rank 0.
     pub fn distance_ranks(&self) -> BTreeMap<NodeName, usize> {
-        let (links, now) = (self.0.read(), Instant::now());
+        let links = self.0.read();
+        let now = Instant::now();
         let measured = links.iter().map(|(peer, link)| {
             let distance = link.distance.lock();
             Measured { peer: peer.clone(), round_trip: distance.round_trip(), is_demoted: distance.is_demoted(now) }
@@ -136,7 +140,8 @@ mod tests {
 
     #[test]
     fn round_trip_is_the_fastest_call_of_two_periods() {
-        let (mut distance, start) = (Distance::default(), Instant::now());
+        let mut distance = Distance::default();
+        let start = Instant::now();
         let mut call = |at: Duration, time: Duration| {
             distance.record(start + at, start + at + time);
             distance.round_trip()

@@ -45,7 +45,8 @@ impl LivenessProbe {
 
     /// Records a response to a call that was sent at `sent_at`.
     pub(super) fn record_response(&self, sent_at: Instant) {
-        let (mut state, now) = (self.lock(), Instant::now());
+        let mut state = self.lock();
+        let now = Instant::now();
         state.slowest = state.slowest(now).max(now - sent_at);
         state.last_response = Some(now);
     }
@@ -73,7 +74,8 @@ impl LivenessProbe {
         }
         let since = Instant::now();
         state.probe_sent_at = Some(since);
-        let (probe, mut health) = (self.clone(), HealthClient::new(channel.clone()));
+        let probe = self.clone();
+        let mut health = HealthClient::new(channel.clone());
         tokio::spawn(async move {
             let response = health.check(HealthCheckRequest { service: String::new() }).await;
             // Any response shows that the peer is alive. A connection failure does not.

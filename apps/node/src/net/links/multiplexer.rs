@@ -78,7 +78,8 @@ impl Multiplexer {
                 return (phase == Phase::Open).then(|| stream.clone());
             }
         }
-        let (stream, (in_use, dropped)) = (Arc::<Stream>::default(), oneshot::channel());
+        let stream = Arc::<Stream>::default();
+        let (in_use, dropped) = oneshot::channel();
         tokio::spawn(stream.clone().run(peer.clone(), channel.clone(), positions.clone(), dropped));
         *latest = Some((stream, in_use));
         None
@@ -262,7 +263,8 @@ impl Stream {
 
     /// Takes the next batch, without the calls that their callers have given up.
     fn take_wanted(&self) -> Vec<QueuedCall> {
-        let (mut state, now) = (self.state.lock(), Instant::now());
+        let mut state = self.state.lock();
+        let now = Instant::now();
         let mut batch = take_batch(&mut state.queue, |queued| queued.call.encoded_len());
         batch.retain_mut(|QueuedCall { call, until, .. }| {
             let left = until.saturating_duration_since(now);

@@ -54,7 +54,8 @@ impl AdaptiveLimit {
         if self.bursts < BURSTS_PER_PERIOD {
             return;
         }
-        let (waited, allowed) = (self.timing.wait_time * 100, self.timing.cpu_time * self.wait_percent_max);
+        let waited = self.timing.wait_time * 100;
+        let allowed = self.timing.cpu_time * self.wait_percent_max;
         self.start_period(now);
         if waited > allowed * 2 {
             self.limit = (self.limit / 2).max(WORK_MIN);
@@ -75,7 +76,9 @@ impl AdaptiveLimit {
     }
 
     fn start_period(&mut self, now: Instant) {
-        (self.bursts, self.timing, self.period_start) = (0, BurstTiming::default(), Some(now));
+        self.bursts = 0;
+        self.timing = BurstTiming::default();
+        self.period_start = Some(now);
     }
 }
 
@@ -121,7 +124,8 @@ mod tests {
 
     #[test]
     fn concurrency_limit_recovers_when_work_does_not_queue_for_cpu() {
-        let (mut limiter, start) = (AdaptiveLimit::new(WAIT_MAX), Instant::now());
+        let mut limiter = AdaptiveLimit::new(WAIT_MAX);
+        let start = Instant::now();
         run_periods(&mut limiter, LONG, WORK_MAX, 100);
         limiter.on_request(start);
         assert_eq!(limiter.limit(), WORK_MIN);

@@ -242,7 +242,8 @@ mod tests {
         let first = slots.try_take("honest").expect("a client without slots does not wait");
         assert!(slots.try_take("honest").is_none(), "the second one is for later");
         assert!(slots.try_take("hog").is_none(), "the limit is one concurrent call");
-        let (mut waits, mut second) = (Box::pin(slots.take("hog")), Box::pin(slots.take("honest")));
+        let mut waits = Box::pin(slots.take("hog"));
+        let mut second = Box::pin(slots.take("honest"));
         assert!(waits.as_mut().now_or_never().is_none() && second.as_mut().now_or_never().is_none());
         hogs.truncate(1);
         assert!(waits.as_mut().now_or_never().is_none() && second.as_mut().now_or_never().is_none());
@@ -268,7 +269,8 @@ mod tests {
             let load = crate::net::load::Load::new(Arc::default());
             load.set_round_trip(Duration::from_millis(round_trip_ms));
             let take_all = |client| Vec::from_iter(std::iter::from_fn(|| load.work.try_take(client)));
-            let (first, second) = (take_all("first"), take_all("second"));
+            let first = take_all("first");
+            let second = take_all("second");
             assert_eq!((first.len(), second.len()), (slots_of_one_client, slots_of_one_client / 3));
         }
     }

@@ -135,7 +135,8 @@ impl PreparedBatch {
             _ => None,
         })?;
         let writes = batch.writes.iter().map(write_to_proto).collect::<Option<_>>()?;
-        let (tenant, request) = (tenant.to_string(), request.0.to_vec());
+        let tenant = tenant.to_string();
+        let request = request.0.to_vec();
         let prepared = Self { revision, tenant, request, writes, log_entries: batch.log_entries.clone() };
         // The tenant and request ID are sent once, so all writes must agree on them. The round trip also proves that no
         // field is lost.
@@ -162,7 +163,8 @@ fn write_to_proto(write: &Write) -> Option<EncodedWrite> {
     let no_time = &UnixMillis(0);
     let (at, name, kind) = match write {
         Write::ReserveId(ReserveId { intent_digest, client, key, action, at, .. }) => {
-            let (intent_digest, client) = (intent_digest.0.to_vec(), client.to_string());
+            let intent_digest = intent_digest.0.to_vec();
+            let client = client.to_string();
             (at, key.as_str(), Kind::Reserve(Reserve { intent_digest, client, action: action.number() }))
         }
         Write::Complete { result, at, .. } => (at, "", Kind::Complete(result.clone())),
@@ -189,7 +191,8 @@ fn write_from_proto(
     tenant: Tenant,
     request: RequestId,
 ) -> Option<Write> {
-    let (at, key) = (UnixMillis(*at), || KeyName::parse(name).ok());
+    let at = UnixMillis(*at);
+    let key = || KeyName::parse(name).ok();
     let domain = |tenant| Some(TokenDomain { tenant, name: DomainName::parse(name).ok()? });
     Some(match kind.as_ref()? {
         Kind::Reserve(Reserve { intent_digest, client, action }) => Write::ReserveId(ReserveId {

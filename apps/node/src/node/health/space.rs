@@ -58,7 +58,8 @@ impl DiskSpace {
             return None;
         }
         let forecast = self.full_in_ms().map(|ms| format!(", and will be full in about {}", format_duration(ms)));
-        let (free, total) = (self.free_bytes / MIB, self.total_bytes / MIB);
+        let free = self.free_bytes / MIB;
+        let total = self.total_bytes / MIB;
         let message = format!("the data disk of {node} has {free} of {total} MiB free{}", forecast.unwrap_or_default());
         let mut finding = Finding::warning(FindingKind::DiskSpace, node.as_str(), message, remedy);
         finding.date = self.full_in_ms().map(|ms| now.plus(ms));
@@ -92,7 +93,8 @@ impl SpaceHistory {
             let used = u128::from(before.checked_sub(after)?);
             (u128::from(free_bytes) * to.saturating_sub(from).as_millis()).checked_div(used * 1_000)
         };
-        let (first, middle) = (sample(window)?, sample(window / 2)?);
+        let first = sample(window)?;
+        let middle = sample(window / 2)?;
         let seconds = seconds_left(first, middle)?.max(seconds_left(middle, (at, free_bytes))?);
         Some(Duration::from_secs(u64::try_from(seconds).ok()?)).filter(|time| *time <= window * EXTRAPOLATION_MAX)
     }
@@ -107,7 +109,8 @@ mod tests {
 
     /// Measures a disk every minute for 30 days. Returns each second of uptime with its finding.
     fn watch(used: impl Fn(u64) -> u64) -> Vec<(u64, Option<Finding>)> {
-        let (mut history, node) = (SpaceHistory::default(), NodeName::parse("node-1").unwrap());
+        let mut history = SpaceHistory::default();
+        let node = NodeName::parse("node-1").unwrap();
         let measure = |second| {
             let space = history.record(Duration::from_secs(second), TOTAL.saturating_sub(used(second)), TOTAL);
             assert!(history.0.len() <= 48 * 60 + 1);

@@ -65,7 +65,8 @@ pub async fn cancel(ctx: &Arc<Pipeline>, caller: &ClientId, envelope: Envelope) 
     let epoch = known_epoch.or_else(|| key_epoch(ctx, &cancellation));
     let own_response = store_cancellation(ctx, &envelope, &cancellation).await?;
     let name = (cancellation.tenant.clone(), cancellation.request_id);
-    let (mut promised, mut released) = (0, 0);
+    let mut promised = 0;
+    let mut released = 0;
     let mut restored = 0;
     let mut has_result = false;
     let mut silent = executing_nodes.clone();
@@ -219,7 +220,8 @@ async fn store_cancellation(
     envelope: &Envelope,
     cancellation: &Cancellation,
 ) -> Result<CancelResponse, Refusal> {
-    let (tenant, request) = (&cancellation.tenant, cancellation.request_id);
+    let tenant = &cancellation.tenant;
+    let request = cancellation.request_id;
     let _lock = ctx.approvals.write_lock().await;
     let row = ctx.store.request(tenant, &request)?;
     if row.as_ref().is_some_and(|row| row.reserved_id.client != cancellation.client) {
@@ -278,7 +280,8 @@ fn may_have_signed_before_restore(ctx: &Pipeline, cancellation: &Cancellation) -
 /// Checks that a home node has not lost the record of a forward that it sent. Its promise would make the client charge
 /// the card again.
 fn check_not_forwarded_before_restore(ctx: &Pipeline, cancellation: &Cancellation) -> Result<(), Refusal> {
-    let (tenant, request) = (&cancellation.tenant, cancellation.request_id);
+    let tenant = &cancellation.tenant;
+    let request = cancellation.request_id;
     let is_home = ctx.hsm_keys.get(&cancellation.key).is_some_and(|key| key.record.home == *ctx.name());
     if !is_home || cancellation.action != ForwardCall::ACTION.category() || ctx.bundle().edition() < Edition::Three {
         return Ok(());
@@ -294,7 +297,9 @@ fn check_not_forwarded_before_restore(ctx: &Pipeline, cancellation: &Cancellatio
 }
 
 fn write_batch(ctx: &Pipeline, envelope: &Envelope, cancellation: &Cancellation) -> WriteBatch {
-    let (tenant, request, at) = (cancellation.tenant.clone(), cancellation.request_id, now());
+    let tenant = cancellation.tenant.clone();
+    let request = cancellation.request_id;
+    let at = now();
     let reservation = ReserveId {
         tenant: tenant.clone(),
         request,
@@ -368,7 +373,8 @@ async fn collect_responses(
     own_response: CancelResponse,
 ) -> Vec<(NodeName, CancelResponse)> {
     let calls = ctx.peers.by_reachability().into_iter().map(|peer| {
-        let (ctx, request) = (ctx.clone(), build_announcement(envelope));
+        let ctx = ctx.clone();
+        let request = build_announcement(envelope);
         async move {
             let call = ctx.peers.call_with_probe(&peer, |mut p| async move { p.announce_approval(request).await });
             let response = tokio::time::timeout(timings().approval_gossip, call).await.ok()?;

@@ -51,7 +51,9 @@ pub fn broadcast_result_except(ctx: &Arc<Pipeline>, member: &NodeName, verified:
 
 /// As [`broadcast_result`] to the signers, but waits until `member` has received the message or is unreachable.
 pub async fn deliver_result(ctx: &Arc<Pipeline>, member: &NodeName, verified: &VerifiedIntent, bytes: &[u8]) {
-    let (ctx, member, request) = (ctx.clone(), member.clone(), result_to_proto(verified, bytes));
+    let ctx = ctx.clone();
+    let member = member.clone();
+    let request = result_to_proto(verified, bytes);
     // Run in a separate task, so that all signers get the result even if the client disconnects. `member` goes first,
     // because the caller waits for it.
     let task = tokio::spawn(async move {
@@ -66,7 +68,8 @@ pub async fn deliver_result(ctx: &Arc<Pipeline>, member: &NodeName, verified: &V
 }
 
 fn peers_in(ctx: &Pipeline, audience: Audience) -> Vec<NodeName> {
-    let (mut peers, bundle) = (ctx.peers.by_reachability(), ctx.bundle());
+    let mut peers = ctx.peers.by_reachability();
+    let bundle = ctx.bundle();
     peers.retain(|peer| audience == Audience::All || bundle.roster().signers().any(|signer| signer.name == *peer));
     peers
 }

@@ -84,7 +84,8 @@ pub async fn list_pending(ctx: &Arc<Pipeline>, tenant: &Tenant) -> Result<Vec<v1
 /// `STORAGE`, `TAMPERED`.
 pub fn list_ended(ctx: &Pipeline, tenant: &Tenant) -> Result<Vec<v1::PendingRequest>, Refusal> {
     // In this order, a request that ends between the two reads is in both lists, not in neither.
-    let (mut newly_expired, at) = (ctx.store.pending_approvals()?, now());
+    let mut newly_expired = ctx.store.pending_approvals()?;
+    let at = now();
     let mut rows = ctx.store.expired_approvals(tenant)?;
     newly_expired.retain(|row| row.tenant == *tenant && super::is_expired(row, at));
     newly_expired.retain(|row| !rows.iter().any(|ended| ended.request == row.request));
@@ -199,7 +200,10 @@ fn pending_to_proto(
     approvals: &[ApprovalRow],
 ) -> v1::PendingRequest {
     // Use one bundle throughout: another may become active meanwhile.
-    let (query, intent, bundle, now) = (decoded.policy_query(), decoded.verified().intent(), ctx.bundle(), now());
+    let query = decoded.policy_query();
+    let intent = decoded.verified().intent();
+    let bundle = ctx.bundle();
+    let now = now();
     let summary = query.summary(&bundle);
     let valid = query.valid_approvals(&bundle, approvals, now);
     let is_counted = |row: &&ApprovalRow| {

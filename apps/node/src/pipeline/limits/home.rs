@@ -374,7 +374,8 @@ fn admit_cards(ctx: &Pipeline, verified: &VerifiedIntent) -> Result<(HomeWork, S
     // Only the home node knows whether the domain is suspended, and it asks for votes only if it is not.
     let domain_state = Some(DomainState::Active);
     let domain = DomainView { record: &entry.record, state: entry.state(), domain_state, freezes: &freezes };
-    let (home, bundle) = (&entry.record.home, ctx.bundle());
+    let home = &entry.record.home;
+    let bundle = ctx.bundle();
     let work = match CardAction::of(verified.intent()).transpose()? {
         Some(action) => admit_as_voter(&action, verified.clone(), domain, home, &bundle, now())?,
         None => admit_token(verified.clone(), domain, false, home, &bundle, now())?.into_work(),

@@ -37,7 +37,8 @@ pub async fn verify_intent(
     caller: ClientId,
     envelope: Envelope,
 ) -> Result<(VerifiedIntent, IntentSender), Refusal> {
-    let (origin, envelope) = (IntentSender::Client(caller), Arc::new(envelope));
+    let origin = IntentSender::Client(caller);
+    let envelope = Arc::new(envelope);
     match verify_with_content(ctx, envelope.clone(), &origin).await {
         Ok(verified) => {
             tracing::Span::current().record("request", verified.intent().request_id.to_string());
@@ -254,7 +255,9 @@ pub async fn log_pending(
 /// # Errors
 /// `STORAGE`.
 pub async fn log_expired(ctx: &Arc<Pipeline>, row: &PendingApprovalRow) -> Result<(), Refusal> {
-    let (tenant, request, reason) = (row.tenant.clone(), row.request, Reason::Expired.as_str().to_owned());
+    let tenant = row.tenant.clone();
+    let request = row.request;
+    let reason = Reason::Expired.as_str().to_owned();
     let at = now();
     let refuse = Write::Refuse { tenant: tenant.clone(), request, reason: reason.clone(), at };
     let end = Write::Approval(ApprovalWrite::End { tenant, request, at });

@@ -72,7 +72,8 @@ mod tests {
         assert_eq!(taken_by(64, &["evilco"], &all), [48]);
         assert_eq!(taken_by(64, &["evilco", "acme"], &all), [32, 32]);
         // A tenant that comes later still gets its reserved part.
-        let (acme, evilco) = (Tenant::parse("acme").unwrap(), Tenant::parse("evilco").unwrap());
+        let acme = Tenant::parse("acme").unwrap();
+        let evilco = Tenant::parse("evilco").unwrap();
         let mut taken = vec![&evilco; 48];
         while may_take_slot(64, taken.iter().copied(), &acme, &all) {
             taken.push(&acme);

@@ -74,7 +74,8 @@ impl Contents {
         chunk: &UploadChunk<'_>,
         now: Instant,
     ) -> Result<usize, Refusal> {
-        let (mut uploads, size) = (self.uploads(), chunk.content.size());
+        let mut uploads = self.uploads();
+        let size = chunk.content.size();
         let mut bytes = match uploads.remove(&id) {
             Some(upload) => upload.bytes,
             None => allocate(&mut uploads, client, size)?,
@@ -146,7 +147,8 @@ mod tests {
 
     #[test]
     fn uploads_are_bounded_for_each_client_and_for_all_until_they_are_used_or_expire() {
-        let (contents, now) = (Contents::default(), Instant::now());
+        let contents = Contents::default();
+        let now = Instant::now();
         let id = |n| ContentId(Digest([n; 32]));
         let put = |n, client, content, bytes| {
             let put =

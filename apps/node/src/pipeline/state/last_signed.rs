@@ -44,7 +44,8 @@ impl LastSigned {
     /// # Errors
     /// When the store cannot be read.
     pub fn load(store: &dyn Store) -> Result<Self, StoreError> {
-        let (signed, size) = (Self::default(), store.log_size()?);
+        let signed = Self::default();
+        let size = store.log_size()?;
         let mut next = size.saturating_sub(LOOKBACK_ENTRIES_MAX);
         while next < size {
             let entries = match store.log_entries(next, READ_BATCH) {

@@ -74,7 +74,8 @@ impl ArchiveReader {
 
     /// The first of the wanted entries: at least one, and none from a later block.
     pub(super) fn entries(self: &Arc<Self>, log: &AuditLog, wanted: Range<u64>) -> Result<Vec<Vec<u8>>, ReadError> {
-        let (index, number) = (wanted.start, wanted.start / BLOCK_ENTRIES);
+        let index = wanted.start;
+        let number = wanted.start / BLOCK_ENTRIES;
         let mut cached: Vec<_> = self.state.lock().runs.iter().cloned().collect();
         cached.retain(|run| run.indexes.start / BLOCK_ENTRIES == number);
         // Readers of events look back by a few entries, so the first read of a block begins at its start.
@@ -101,8 +102,10 @@ impl ArchiveReader {
         let block = self.block(log, first / BLOCK_ENTRIES, ArchiveWait::Wait)?;
         Ok(self.wait_for(first, move |archive, state| {
             let entries = archive.entries(&block, first..u64::MAX, RUN_BYTES)?;
-            let (indexes, bytes) = (first..first + entries.len() as u64, entries.iter().map(Vec::len).sum());
-            let (run, mut state) = (Arc::new(Run { indexes, entries, bytes }), state.lock());
+            let indexes = first..first + entries.len() as u64;
+            let bytes = entries.iter().map(Vec::len).sum();
+            let run = Arc::new(Run { indexes, entries, bytes });
+            let mut state = state.lock();
             let mut total = bytes;
             state.runs.retain(|older| {
                 total += older.bytes;
@@ -167,7 +170,8 @@ impl ArchiveReader {
         deadline: Instant,
         read: impl FnOnce(&Archive, &Mutex<State>) -> Outcome<T> + Send + 'static,
     ) -> Outcome<mpsc::Receiver<Outcome<T>>> {
-        let (archive, mut state) = (self.archive.get()?, self.state.lock());
+        let archive = self.archive.get()?;
+        let mut state = self.state.lock();
         if let Some((_, error)) = state.paused.as_ref().filter(|(until, _)| Instant::now() < *until) {
             return Err(error.clone());
         }
@@ -177,7 +181,8 @@ impl ArchiveReader {
         }
         state.running.push(entry);
         drop(state);
-        let (slot, (sender, receiver)) = (Slot { reader: self.clone(), entry }, mpsc::sync_channel(1));
+        let slot = Slot { reader: self.clone(), entry };
+        let (sender, receiver) = mpsc::sync_channel(1);
         let thread = std::thread::Builder::new().name("archive read".into()).spawn(move || {
             let outcome = read(&archive, &slot.reader.state).inspect_err(|error| slot.reader.report(error, entry));
             drop(slot);

@@ -22,7 +22,8 @@ pub fn next_batch(store: &SqliteStore) -> Result<Vec<TreeHash>, StoreError> {
         let leaves = stored_leaf_hashes(store, index * BLOCK_ENTRIES..(index + 1) * BLOCK_ENTRIES)?;
         hashes.push(TreeHash { level: 1, index, hash: root(&leaves) });
     }
-    let (first_entry, mut children) = (start * BLOCK_ENTRIES, Vec::from_iter(hashes.iter().map(|row| row.hash)));
+    let first_entry = start * BLOCK_ENTRIES;
+    let mut children = Vec::from_iter(hashes.iter().map(|row| row.hash));
     for level in 2.. {
         let length = level_entries(level);
         if !first_entry.is_multiple_of(length) || first_entry.saturating_add(length) > signed_size {

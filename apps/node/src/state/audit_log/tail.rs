@@ -51,7 +51,8 @@ impl LogTail {
     /// The hashes of these leaves, if all are kept.
     pub fn hashes(&self, leaves: &Range<u64>) -> Option<Vec<Digest>> {
         let position = |leaf: u64| self.hashes.len().checked_sub(usize::try_from(self.size.checked_sub(leaf)?).ok()?);
-        let (from, to) = (position(leaves.start)?, position(leaves.end)?);
+        let from = position(leaves.start)?;
+        let to = position(leaves.end)?;
         (from <= to).then(|| self.hashes.range(from..to).copied().collect())
     }
 }
@@ -73,11 +74,13 @@ mod tests {
     #[test]
     fn log_tail_cache_returns_exactly_the_appended_data_or_none() {
         // A node that starts with 5 leaves.
-        let (mut tail, mut last) = (LogTail::default(), frontier(5));
+        let mut tail = LogTail::default();
+        let mut last = frontier(5);
         for from in (5..45_005).step_by(150) {
             tail.append(&mut last, hashes(from..from + 150));
         }
-        let (size, oldest) = (45_005, 45_005 - HASHES_MAX as u64);
+        let size = 45_005;
+        let oldest = 45_005 - HASHES_MAX as u64;
         assert_eq!(last, frontier(size));
         assert_eq!(tail.frontier(size - 300), Some(frontier(size - 300)));
         assert_eq!((tail.frontier(size - 1), tail.frontier(155)), (None, None));

@@ -151,7 +151,8 @@ mod tests {
             assert!(released.lines().count() > 30, "{version}");
             for line in released.lines() {
                 let mut words = line.split(' ').filter(|word| !word.is_empty());
-                let (name, kind) = (words.next().unwrap(), words.next().unwrap());
+                let name = words.next().unwrap();
+                let kind = words.next().unwrap();
                 let now = TABLE.iter().find(|m| m.name == name && format!("{:?}", m.kind) == kind);
                 let now =
                     now.unwrap_or_else(|| panic!("{version} has the {kind} {name} (docs/reference/compatibility.md)"));

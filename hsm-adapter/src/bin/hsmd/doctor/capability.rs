@@ -12,7 +12,8 @@ const CKM_VENDOR_DEFINED: u64 = 0x8000_0000;
 /// Returns the text of the file, or `None` if the HSM was not examined at all. Capabilities that were not observed come
 /// from the built-in profile of the HSM's model.
 pub fn render_file(observed: &BTreeMap<String, String>) -> Option<String> {
-    let (manufacturer, model) = (observed.get("manufacturer")?, observed.get("model")?);
+    let manufacturer = observed.get("manufacturer")?;
+    let model = observed.get("model")?;
     let built_in = Profile::for_model(manufacturer, model).ok()?;
     let mut text = String::from(
         "# Written by `tally hsm doctor`: the observed capabilities of an HSM. For [hsm] profile = \"FILE\".\n",

@@ -138,7 +138,9 @@ impl ConnectedHsm<'_> {
     fn target(&self) -> Result<HsmUnderTest<'_>, Fault> {
         (self.emit)(&Event::Calling("C_OpenSession".into()));
         let session = self.module.context.open_rw_session(self.token.slot())?;
-        let (context, slot, label) = (&self.module.context, self.token.slot(), self.label.to_owned());
+        let context = &self.module.context;
+        let slot = self.token.slot();
+        let label = self.label.to_owned();
         Ok(HsmUnderTest::new(context, slot, session, self.info.clone(), label, self.emit))
     }
 
@@ -178,7 +180,8 @@ pub fn examine(params: &DoctorParams, program: &Path) -> std::io::Result<Report>
     }
     let label = format!("tally-doctor-{:08x}", RandomState::new().hash_one(Instant::now()) as u32);
     let mut job = Job { order: params.clone(), label, from: 0 };
-    let (mut findings, mut observed) = (Vec::new(), BTreeMap::new());
+    let mut findings = Vec::new();
+    let mut observed = BTreeMap::new();
     while job.from < CHECKS.len() {
         let mut child_run = ChildRun {
             findings: &mut findings,
@@ -237,7 +240,8 @@ impl ChildRun<'_> {
             // A process that is gone already is noticed below.
             let _gone = stdin.write_all(&serde_json::to_vec(job)?);
         }
-        let (events, timeout) = (events(&mut child)?, Duration::from_secs(job.order.patience_s));
+        let events = events(&mut child)?;
+        let timeout = Duration::from_secs(job.order.patience_s);
         let failure = loop {
             match events.recv_timeout(timeout) {
                 Ok(Event::Done) => break None,

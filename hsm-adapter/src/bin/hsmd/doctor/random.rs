@@ -21,7 +21,8 @@ pub fn check_randomness(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault
         let fill = |chunk: &mut [u8]| target.call("C_GenerateRandom", |s| s.generate_random_slice(chunk));
         bytes.chunks_mut(CALL_MAX_BYTES).try_for_each(fill).map(|()| bytes)
     };
-    let (first, second) = (draw()?, draw()?);
+    let first = draw()?;
+    let second = draw()?;
     let ones: u32 = first.iter().map(|byte| byte.count_ones()).sum();
     let ones_fraction = f64::from(ones) / (SAMPLE_BYTES * 8) as f64;
     Ok(vec![if first == second || !ONE_BITS_FRACTION.contains(&ones_fraction) {

@@ -78,7 +78,8 @@ pub fn pair(target: &HsmUnderTest<'_>, scheme: ExactHsmScheme) -> Result<(Object
         changed.collect()
     };
     let (mechanism, public, private) = signing_keys::templates(id, scheme, target.templates());
-    let (public, private) = (to_session_template(public), to_session_template(private));
+    let public = to_session_template(public);
+    let private = to_session_template(private);
     let (public, private) = target.call("C_GenerateKeyPair", |s| s.generate_key_pair(&mechanism, &public, &private))?;
     target.track(Ok(public))?;
     Ok((target.track(Ok(private))?, id))

@@ -82,7 +82,8 @@ pub fn info(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
 }
 
 pub fn mechanisms(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
-    let (mut offered, mut missing) = (Vec::new(), Vec::new());
+    let mut offered = Vec::new();
+    let mut missing = Vec::new();
     for (mechanism, purpose) in MECHANISMS {
         let result =
             target.call_raw("C_GetMechanismInfo", |_| target.context.get_mechanism_info(target.slot, mechanism));

@@ -91,7 +91,8 @@ fn data(target: &HsmUnderTest<'_>) -> Result<ObjectHandle, Fault> {
 }
 
 pub fn odd_length(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
-    let (key, data) = (import_wrapping_key(target, &[7; 32])?, data(target)?);
+    let key = import_wrapping_key(target, &[7; 32])?;
+    let data = data(target)?;
     let wrapped = target.call_raw("C_WrapKey", |s| s.wrap_key(&Mechanism::AesKeyWrap, key, data));
     Ok(vec![match wrapped {
         Err(e) => new_finding(Verdict::Ok, format!("20 bytes are refused ({})", Fault::from(e).error)),
@@ -104,9 +105,11 @@ pub fn odd_length(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
 }
 
 pub fn kwp(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
-    let (key, data) = (import_wrapping_key(target, &KWP_KEY)?, data(target)?);
+    let key = import_wrapping_key(target, &KWP_KEY)?;
+    let data = data(target)?;
     let standard = Mechanism::VendorDefined(standard_kwp());
-    let (mut findings, mut recorded) = (Vec::new(), false);
+    let mut findings = Vec::new();
+    let mut recorded = false;
     for (mechanism_number, mechanism) in [(KWP_MECHANISM, standard), (KEY_WRAP_PAD, Mechanism::AesKeyWrapPad)] {
         let result = target.call_raw("C_WrapKey", |s| s.wrap_key(&mechanism, key, data));
         if !recorded && result.as_deref().is_ok_and(is_kwp) {

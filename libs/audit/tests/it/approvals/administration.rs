@@ -39,7 +39,8 @@ fn every_administrative_step_needs_the_approvals_of_its_rule() {
         (&delete, EventBody::DomainChanged(deleted)),
         (&unfreeze, w.unfreeze_voted(0, &unfreeze)),
     ] {
-        let (request, action) = (intent.request_id, intent.action);
+        let request = intent.request_id;
+        let action = intent.action;
         let mut verdicts = approve(&w, intent, &["alice", "bob"]);
         assert_eq!(check_step(&w, intent, verdicts.clone(), &step), [], "{action:?}");
         let found = check_step(&w, intent, approve(&w, intent, &["alice", "carol"]), &step);

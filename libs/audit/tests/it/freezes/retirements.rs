@@ -12,9 +12,11 @@ fn intent(w: &World, stage: KeyRetirement) -> Intent {
 }
 
 fn vote(w: &World, i: usize, stage: KeyRetirement) -> SignedMessage {
-    let (request_intent, cluster, record) =
-        (intent(w, stage), w.roster.cluster.clone(), Digest::of(&w.record(HOT).to_bytes()));
-    let (intent, request_id) = (request_intent.digest(), request_intent.request_id);
+    let request_intent = intent(w, stage);
+    let cluster = w.roster.cluster.clone();
+    let record = Digest::of(&w.record(HOT).to_bytes());
+    let intent = request_intent.digest();
+    let request_id = request_intent.request_id;
     RetirementVote { cluster, key: request_intent.key, record, stage, tenant: tenant(), request_id, intent }
         .sign(&w.boots[i].0, &w.boots[i].1)
 }
@@ -54,7 +56,8 @@ fn a_signature_after_the_retirement_is_found() {
 
 #[test]
 fn each_step_needs_the_one_before() {
-    let (w, key) = (&World::new(), || key_name(HOT));
+    let w = &World::new();
+    let key = || key_name(HOT);
     let erased = || vec![EventBody::KeyErased { key: key() }];
     assert_eq!(found(w, &[stage_events(w, Retire), stage_events(w, Destroy), erased()]), []);
     assert_eq!(

@@ -114,7 +114,8 @@ pub fn kek_created(intent: &Intent, number: u32, key: u8) -> EventBody {
 
 pub fn wrapped(intent: &Intent, number: u32, from: Option<u32>) -> EventBody {
     let kind = WrapKind::of(intent.action).unwrap();
-    let (number, from) = (KekNumber(number), from.map(KekNumber));
+    let number = KekNumber(number);
+    let from = from.map(KekNumber);
     EventBody::Wrapped(KekUsed {
         cause: causing_request(intent),
         kind,

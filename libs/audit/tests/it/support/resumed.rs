@@ -35,7 +35,8 @@ pub fn verify_partial<'a>(trusted: impl Into<TrustedInputs<'a>>, logs: &[Exporte
 
 fn compare(full: Outcome, trusted: TrustedInputs<'_>, logs: &[ExportedLog], coverage: Coverage) -> Outcome {
     let printed = |outcome: Outcome| outcome.map_err(|found| found.iter().map(Finding::to_string).collect::<Vec<_>>());
-    let (in_step, last_log_first) = (MemoryStorage::default(), MemoryStorage::default());
+    let in_step = MemoryStorage::default();
+    let last_log_first = MemoryStorage::default();
     let longest = logs.iter().map(|log| log.entries.len()).max().unwrap_or(0);
     for size in (1..longest).step_by(1 + longest / CUTS_MAX) {
         run(&trusted, &in_step, logs, size);
@@ -61,7 +62,8 @@ pub fn run<'a>(
     assert!(!verifier.is_outdated());
     for (index, log) in logs.iter().enumerate() {
         // The roster becomes outdated, as it does when threads work ahead.
-        let (preparer, roster) = (verifier.preparer(), verifier.roster(index));
+        let preparer = verifier.preparer();
+        let roster = verifier.roster(index);
         for entry in log.entries.iter().take(size).skip(verifier.frontier(index).size() as usize) {
             verifier.apply(index, preparer.prepare(entry, &roster));
         }

@@ -178,7 +178,8 @@ fn node_js_buffer_is_accepted_as_bytes() {
 fn chain_name_is_parsed_if_known_and_never_ignored() {
     let named = |name: &str, id: Value| {
         let mut tx = value();
-        (tx["chain"], tx["chainId"]) = (name.into(), id);
+        tx["chain"] = name.into();
+        tx["chainId"] = id;
         read(tx)
     };
     for (name, id) in [("mainnet", 1), ("sepolia", 11_155_111), ("goerli", 5), ("137", 137), ("eip155:10", 10)] {
@@ -190,8 +191,10 @@ fn chain_name_is_parsed_if_known_and_never_ignored() {
     assert_eq!(message, "`chain` is \"polygon\"; name the chain by its id, as `chainId`, and leave its name out");
     // The fields that web3.js sends for Polygon.
     let mut tx = value();
-    (tx["chain"], tx["hardfork"], tx["chainId"], tx["networkId"]) =
-        ("mainnet".into(), "merge".into(), "0x89".into(), "0x89".into());
+    tx["chain"] = "mainnet".into();
+    tx["hardfork"] = "merge".into();
+    tx["chainId"] = "0x89".into();
+    tx["networkId"] = "0x89".into();
     assert_eq!(read(tx.clone()).unwrap().fields.chain_id, 137);
     tx["chain"] = "sepolia".into();
     assert!(matches!(read(tx), Err(Bad::AliasConflict { .. })));
@@ -249,7 +252,10 @@ fn all_missing_and_invalid_fields_are_reported_together() {
     let fees = "the fees (`maxFeePerGas` and `maxPriorityFeePerGas`, or `gasPrice`)";
     assert_eq!(message, format!("{fees} are missing; supply them, because nothing is fetched from the chain"));
     let mut tx = value();
-    (tx["nonce"], tx["data"], tx["petrol"], tx["gas"]) = ("0x1 ".into(), "0xabc".into(), 1.into(), Value::Null);
+    tx["nonce"] = "0x1 ".into();
+    tx["data"] = "0xabc".into();
+    tx["petrol"] = 1.into();
+    tx["gas"] = Value::Null;
     let message = error(tx);
     for part in [
         "`nonce` is \"0x1 \";",
@@ -265,7 +271,8 @@ fn all_missing_and_invalid_fields_are_reported_together() {
 
 #[test]
 fn oversized_number_is_reported_as_too_large_rather_than_malformed() {
-    let (hex, decimal) = (format!("0x1{}", "0".repeat(64)), U256::MAX.to_string() + "0");
+    let hex = format!("0x1{}", "0".repeat(64));
+    let decimal = U256::MAX.to_string() + "0";
     for given in [hex, decimal] {
         assert_eq!(with("value", given.into()), Err(Bad::TooLarge { field: "value".into() }));
     }
@@ -318,11 +325,12 @@ fn already_signed_transaction_is_rejected() {
 /// The checksums of EIP-1191's own test cases.
 #[test]
 fn chain_specific_eip_1191_checksum_is_accepted() {
-    let (rootstock, ethereum) =
-        ("0x5aaEB6053f3e94c9b9a09f33669435E7ef1bEAeD", "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed");
+    let rootstock = "0x5aaEB6053f3e94c9b9a09f33669435E7ef1bEAeD";
+    let ethereum = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed";
     let on = |chain: u64, to: &str| {
         let mut tx = value();
-        (tx["chainId"], tx["to"]) = (chain.into(), to.into());
+        tx["chainId"] = chain.into();
+        tx["to"] = to.into();
         read(tx).map(|request| request.fields.to)
     };
     assert_eq!(on(30, rootstock), on(30, ethereum));

@@ -17,7 +17,8 @@ fn assert_opaque(content: &Content, cause: &str) {
 
 #[test]
 fn value_must_equal_what_is_passed_on() {
-    let (payees, amounts) = ([payee(1), payee(2)], [U256::from(5), U256::from(7)]);
+    let payees = [payee(1), payee(2)];
+    let amounts = [U256::from(5), U256::from(7)];
     let native = [coins(payee(1), 5), coins(payee(2), 7)];
     for wei in [0, 11, 13] {
         let cause = format!("its value is {wei} wei, but must be 12");
@@ -40,7 +41,8 @@ fn value_must_equal_what_is_passed_on() {
 
 #[test]
 fn lists_must_match_and_must_not_be_empty() {
-    let (one, two) = ([U256::ONE], [tokens(payee(1), 1), tokens(payee(2), 1)]);
+    let one = [U256::ONE];
+    let two = [tokens(payee(1), 1), tokens(payee(2), 1)];
     assert_opaque(&transaction(0, disperse_token(&[payee(1), payee(2)], &one)), "2 recipients and 1 amounts");
     assert_opaque(&transaction(0, disperse_token(&[], &one)), "0 recipients and 1 amounts");
     assert_opaque(&transaction(0, disperse_ether(&[], &[])), "0 recipients and 0 amounts");
@@ -67,7 +69,8 @@ fn one_call_that_is_not_understood_makes_the_whole_batch_opaque_and_is_named() {
         ((payee(3), ZERO, execute_batch(std::slice::from_ref(&good))), "contract call with selector 0x34fcd5be"),
         ((payee(3), ZERO, exec_transaction(good.clone(), 0, 0)), "contract call with selector 0x6a761202"),
     ] {
-        let (named, calls) = (format!("call 2, to {}: {cause}", text(bad.0)), [good.clone(), bad.clone()]);
+        let named = format!("call 2, to {}: {cause}", text(bad.0));
+        let calls = [good.clone(), bad.clone()];
         assert_opaque(&Content::typed(&safe_batch(&calls)), &named);
         assert_opaque(&Content::typed(&user_operation(&execute_batch(&calls))), &named);
         assert_opaque(&transaction(0, execute_batch(&calls)), &named);
@@ -78,7 +81,8 @@ fn one_call_that_is_not_understood_makes_the_whole_batch_opaque_and_is_named() {
 
 #[test]
 fn only_the_outer_delegatecall_to_multi_send_is_understood() {
-    let (pay, inner_batch) = (tokens(payee(1), 5), (INNER, ZERO, multi_send(&[tokens(payee(1), 5)])));
+    let pay = tokens(payee(1), 5);
+    let inner_batch = (INNER, ZERO, multi_send(&[tokens(payee(1), 5)]));
     for (operation, call) in [(1, &pay), (2, &pay), (1, &inner_batch)] {
         let data = multi_send_bytes([packed(0, &coins(payee(1), 0)), packed(operation, call)].concat());
         let cause = format!("call 2, to {}: a delegatecall", text(call.0));
@@ -137,7 +141,8 @@ fn every_other_encoding_is_opaque() {
         bytes[4 + 32 * index..][..32].copy_from_slice(&word.abi_encode());
         Bytes::from(bytes)
     };
-    let (disperse, batch) = (disperse_token(&[payee(1)], &[U256::ONE]), execute_batch(&calls));
+    let disperse = disperse_token(&[payee(1)], &[U256::ONE]);
+    let batch = execute_batch(&calls);
     let marker = [0x80, 0x21].repeat(8);
     for data in [
         [disperse.as_ref(), &[0]].concat().into(),

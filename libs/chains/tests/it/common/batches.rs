@@ -88,7 +88,8 @@ pub fn multi_send(calls: &[Call]) -> Bytes {
 
 pub fn exec_transaction((to, value, data): Call, operation: u16, gas_price: u64) -> Bytes {
     let signature = "execTransaction(address,uint256,bytes,uint8,uint256,uint256,uint256,address,address,bytes)";
-    let (zero, signatures) = (Address::ZERO, Bytes::from([1; 65]));
+    let zero = Address::ZERO;
+    let signatures = Bytes::from([1; 65]);
     encode(signature, &(to, value, data, operation, 0, 0, gas_price, zero, zero, signatures).abi_encode_params())
 }
 

@@ -39,7 +39,8 @@ fn only_nodes_under_edition_four_refuse_a_nested_transfer() {
     let line = file[..file.find(TRANSFER).unwrap()].lines().count();
     let fault = Fault::Unknown { element: "CdtTrfTxInf".into(), within: "RmtInf".into() };
     let refusal = ChainError::Payment(BadPayment { line, fault });
-    let (kind, content) = (PayloadKind::Iso20022, file.as_bytes());
+    let kind = PayloadKind::Iso20022;
+    let content = file.as_bytes();
     assert_eq!(read(Edition::Four, &file).unwrap_err(), refusal);
     assert_eq!(decode_hsm_as(Edition::Four, kind, HsmScheme::EcdsaP256, "", content).unwrap_err(), refusal);
 

@@ -27,7 +27,8 @@ fn parent(owner: &Owner, kind: AddressType, satoshis: u64, script: ScriptBuf) ->
 
 /// Spends the last output of `parent` as input 0, beside some of the owner's coins.
 fn child(owner: &Owner, kinds: &[AddressType], parent: &Psbt) -> Psbt {
-    let (mut psbt, tx) = (owner.payment(kinds), parent.unsigned_tx.clone());
+    let mut psbt = owner.payment(kinds);
+    let tx = parent.unsigned_tx.clone();
     psbt.unsigned_tx.version = Version(3);
     psbt.unsigned_tx.input.insert(0, TxIn { previous_output: OutPoint::new(tx.compute_txid(), 2), ..TxIn::default() });
     let witness_utxo = Some(tx.output[2].clone());
@@ -46,7 +47,8 @@ fn empty_anchor_is_shown_but_is_no_payment_and_its_fee_bump_passes_consensus() {
         assert_valid(&parent, &owner.sign(&parent.serialize()).transaction);
 
         let mut child = child(&owner, &[kind], &parent);
-        let (facts, signed) = (owner.facts(&child), owner.sign(&child.serialize()));
+        let facts = owner.facts(&child);
+        let signed = owner.sign(&child.serialize());
         assert!(matches!(&facts.terms, SpendTerms::Bitcoin { inputs, .. } if inputs.len() == 1) && facts.fee == FEE);
         assert_eq!(facts.hints, ["input 0 spends an anchor of 0 satoshis, which needs no signature"]);
         assert_valid(&child, &signed.transaction);
@@ -117,7 +119,8 @@ fn anchor_input_cannot_hide_a_fee_or_identify_the_payment() {
     let owner = Owner::of(P2tr).newer();
     let mut bump = child(&owner, &[P2tr], &parent(&owner, P2tr, 0, anchor()));
     let lowest = OutPoint::new(Txid::all_zeros(), 0);
-    (bump.inputs[0].non_witness_utxo, bump.unsigned_tx.input[0].previous_output) = (None, lowest);
+    bump.inputs[0].non_witness_utxo = None;
+    bump.unsigned_tx.input[0].previous_output = lowest;
     let SpendTerms::Bitcoin { exclusion_outpoint, .. } = owner.facts(&bump).terms else { panic!() };
     assert_eq!(serialize(&bump.unsigned_tx.input[1].previous_output), exclusion_outpoint);
     let replacement = replacing(&owner.payment(&[P2tr]).serialize(), &bump.serialize()).unwrap();

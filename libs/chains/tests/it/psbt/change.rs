@@ -29,8 +29,10 @@ fn verdict(owner: &Owner, psbt: &bitcoin::Psbt) -> String {
 fn output_is_change_only_if_its_script_derives_from_a_path_the_wallet_scans() {
     use AddressType::*;
     for kind in [P2wpkh, P2tr] {
-        let (owner, thief) = (Owner::of(kind), Owner::seeded(9));
-        let (own, theirs) = (|steps: &[u32]| owner.address(kind, steps), thief.address(kind, &[1, 3]));
+        let owner = Owner::of(kind);
+        let thief = Owner::seeded(9);
+        let own = |steps: &[u32]| owner.address(kind, steps);
+        let theirs = thief.address(kind, &[1, 3]);
         let mut with_our_fingerprint = theirs.1.clone();
         with_our_fingerprint.bip32_derivation.values_mut().for_each(|source| *source = owner.source(&[1, 3]));
         with_our_fingerprint.tap_key_origins.values_mut().for_each(|(_, source)| *source = owner.source(&[1, 3]));
@@ -79,7 +81,8 @@ fn multisig_output_is_change_only_if_it_matches_the_wallet_of_all_inputs() {
     let honest = multisig_payment(&signers, Wrap::P2wsh);
     let with = |(script, output): (ScriptBuf, Output)| {
         let mut psbt = honest.clone();
-        (psbt.unsigned_tx.output[1].script_pubkey, psbt.outputs[1]) = (script, output);
+        psbt.unsigned_tx.output[1].script_pubkey = script;
+        psbt.outputs[1] = output;
         psbt.xpub.extend(thieves.iter().map(|thief| (thief.xpub(), thief.source(&[]))));
         psbt
     };

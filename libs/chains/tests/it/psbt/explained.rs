@@ -24,7 +24,8 @@ fn assert_refusal(owner: &Owner, psbt: &Psbt, parts: &[&str]) {
 #[test]
 fn multisig_output_that_is_not_change_has_a_hint() {
     let signers = [1, 2, 3].map(Owner::seeded);
-    let (owner, honest) = (&signers[0], multisig_payment(&signers, Wrap::P2wsh));
+    let owner = &signers[0];
+    let honest = multisig_payment(&signers, Wrap::P2wsh);
     assert!(owner.facts(&honest).hints.is_empty());
     let without_xpubs = Psbt { xpub: Default::default(), ..honest.clone() };
     let expected = "output 1 contains this key, and counts as change only if the PSBT has the cosigners' xpubs";
@@ -32,7 +33,8 @@ fn multisig_output_that_is_not_change_has_a_hint() {
 
     let with = |(script, output): (ScriptBuf, Output)| {
         let mut psbt = honest.clone();
-        (psbt.unsigned_tx.output[1].script_pubkey, psbt.outputs[1]) = (script, output);
+        psbt.unsigned_tx.output[1].script_pubkey = script;
+        psbt.outputs[1] = output;
         psbt
     };
     let at = |signers: &[Owner], steps: &[u32], needed| multisig(&sorted(signers, steps), needed, Wrap::P2wsh);
@@ -78,7 +80,8 @@ fn single_key_output_that_is_not_change_has_a_hint() {
 
 #[test]
 fn hints_are_bounded_and_an_empty_anchor_is_always_among_them() {
-    let (owner, stranger) = (Owner::of(P2wpkh).newer(), Owner::seeded(9).address(P2wpkh, &[1, 3]));
+    let owner = Owner::of(P2wpkh).newer();
+    let stranger = Owner::seeded(9).address(P2wpkh, &[1, 3]);
     let mut psbt = owner.payment(&[P2wpkh]);
     for _ in 0..10 {
         psbt.unsigned_tx.output.push(pay(FEE / 10, stranger.0.clone()));
@@ -111,7 +114,8 @@ fn input_that_is_not_recognised_is_refused_with_the_cause() {
 fn payjoin_is_told_apart_from_a_finalised_psbt() {
     let owner = Owner::of(P2wpkh);
     let finalised = || Input { final_script_witness: Some(Witness::from_slice(&[[1]])), ..Input::default() };
-    let (ours, theirs) = (owner.address(P2wpkh, &[0, 0]), Owner::seeded(9).address(P2wpkh, &[0, 0]).0);
+    let ours = owner.address(P2wpkh, &[0, 0]);
+    let theirs = Owner::seeded(9).address(P2wpkh, &[0, 0]).0;
     let of = |first| spending(vec![first, (theirs.clone(), finalised())], owner.address(P2wpkh, &[1, 0]));
     let expected = "TX_TYPE PSBT: input 1 is somebody else's: PayJoin is not signed; send the original payment";
     assert_refusal(&owner, &of(coin(ours.clone())), &[expected]);

@@ -68,10 +68,12 @@ fn hsm_key_takes_change_at_its_other_address_types() {
 
 #[test]
 fn multisig_output_has_a_path_only_in_the_wallet_of_the_inputs() {
-    let (signers, thieves) = ([1, 2, 3].map(Owner::seeded), [1, 8, 9].map(Owner::seeded));
+    let signers = [1, 2, 3].map(Owner::seeded);
+    let thieves = [1, 8, 9].map(Owner::seeded);
     let with = |(script, output): (ScriptBuf, Output)| {
         let mut psbt = multisig_payment(&signers, Wrap::P2wsh);
-        (psbt.unsigned_tx.output[1].script_pubkey, psbt.outputs[1]) = (script, output);
+        psbt.unsigned_tx.output[1].script_pubkey = script;
+        psbt.outputs[1] = output;
         psbt.xpub.extend(thieves.iter().map(|thief| (thief.xpub(), thief.source(&[]))));
         psbt
     };

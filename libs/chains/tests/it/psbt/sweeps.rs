@@ -67,7 +67,8 @@ fn version_three_is_limited_to_ten_thousand_virtual_bytes_from_edition_three() {
     let fitting = without_last_input(psbt);
     assert_valid(&fitting, &owner.sign(&fitting.serialize()).transaction);
 
-    let (older, mut psbt) = (Owner::of(P2pkh), sweep(P2pkh, 70, 2).1);
+    let older = Owner::of(P2pkh);
+    let mut psbt = sweep(P2pkh, 70, 2).1;
     psbt.unsigned_tx.version = transaction::Version(3);
     assert_eq!(older.decode(&psbt.serialize()).unwrap().jobs.count(), 70, "edition 2 decides as it always has");
     assert_says(&older.newer().refusal(&psbt), &["the first 67 of its 70 inputs fit"]);

@@ -52,11 +52,13 @@ fn bip_174_and_bip_371_vectors_are_accepted_or_rejected_as_specified() {
 #[test]
 fn assembling_the_bip_371_signature_gives_the_published_signed_psbt() {
     let valid = &vectors()["bip371"]["valid"];
-    let (unsigned, signed) = (from_base64(&valid[0]), Psbt::deserialize(&from_base64(&valid[1])).unwrap());
+    let unsigned = from_base64(&valid[0]);
+    let signed = Psbt::deserialize(&from_base64(&valid[1])).unwrap();
     let Input { tap_internal_key, tap_key_sig, witness_utxo, .. } = signed.inputs[0].clone();
     let wallet = single(Scheme::Taproot, [&[2][..], &tap_internal_key.unwrap().serialize()].concat());
     let jobs = wallet.decode(Edition::Two, WalletKind::Psbt, Network::BitcoinTestnet.chain(), &unsigned).unwrap().jobs;
-    let (script, signature) = (witness_utxo.unwrap().script_pubkey, tap_key_sig.unwrap().to_vec());
+    let script = witness_utxo.unwrap().script_pubkey;
+    let signature = tap_key_sig.unwrap().to_vec();
     let produced = ProducedSignature {
         public_key: &script.as_bytes()[2..],
         signed_bytes: jobs.first().to_sign.message(),
@@ -74,7 +76,8 @@ fn lock_times_match_bip_370() {
     psbt.unsigned_tx.input[0].sequence = bitcoin::Sequence::ZERO;
     for case in vectors()["bip370"].as_array().unwrap() {
         // The vectors have no coins, so their lock time requirements are copied into a PSBT that does.
-        let (theirs, mut ours) = (maps(&from_base64(&case["psbt"])), maps(&version_two(&psbt, 0)));
+        let theirs = maps(&from_base64(&case["psbt"]));
+        let mut ours = maps(&version_two(&psbt, 0));
         let inputs = theirs.iter().skip(1).take_while(|map| map.iter().any(|(key, _)| *key == [0x0e]));
         for (map, ours) in inputs.zip(&mut ours[1..]) {
             ours.extend(map.iter().filter(|(key, _)| *key == [0x11] || *key == [0x12]).cloned());
@@ -109,10 +112,12 @@ fn outputs_and_digests_match_bip_341() {
         input.witness_utxo = Some(pay(spent["amountSats"].as_u64().unwrap(), from_hex(&spent["scriptPubKey"]).into()));
     }
     for case in vectors["inputs"].as_array().unwrap() {
-        let (index, kind) = (case["index"].as_u64().unwrap() as usize, case["hash_type"].as_u64().unwrap() as u32);
+        let index = case["index"].as_u64().unwrap() as usize;
+        let kind = case["hash_type"].as_u64().unwrap() as u32;
         let mut psbt = unsigned.clone();
         psbt.inputs[index].sighash_type = Some(PsbtSighashType::from_u32(kind));
-        let (script, witness) = (from_hex(&vectors["spent"][index]["scriptPubKey"]), from_hex(&case["witness"]));
+        let script = from_hex(&vectors["spent"][index]["scriptPubKey"]);
+        let witness = from_hex(&case["witness"]);
         let produced = ProducedSignature {
             public_key: &script[2..],
             signed_bytes: &from_hex(&case["digest"]),
@@ -154,10 +159,8 @@ fn bip_322_signatures_interoperate_with_other_implementations() {
             .decode(Edition::Two, WalletKind::BitcoinMessage, Network::Bitcoin.chain(), message.as_bytes())
             .unwrap();
         assert!(matches!(&decoded.facts, Facts::AddressProof(proof) if proof.address == address));
-        let (digest, signature) = (
-            decoded.jobs.first().to_sign.message(),
-            bitcoin::ecdsa::Signature::from_slice(&witness[0]).unwrap().signature,
-        );
+        let digest = decoded.jobs.first().to_sign.message();
+        let signature = bitcoin::ecdsa::Signature::from_slice(&witness[0]).unwrap().signature;
         let key = bitcoin::secp256k1::PublicKey::from_slice(&witness[1]).unwrap();
         let signed = bitcoin::secp256k1::Message::from_digest_slice(digest).unwrap();
         bitcoin::key::Secp256k1::new().verify_ecdsa(&signed, &signature, &key).unwrap();

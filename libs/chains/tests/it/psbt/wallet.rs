@@ -78,7 +78,8 @@ impl Owner {
     pub fn seeded(seed: u8) -> Self {
         let root = Xpriv::new_master(NetworkKind::Main, &[seed; 32]).unwrap();
         let (account, origin, receiving_paths) = Default::default();
-        let (scheme, edition) = (Scheme::EcdsaSecp256k1, Edition::Two);
+        let scheme = Scheme::EcdsaSecp256k1;
+        let edition = Edition::Two;
         Self { root, scheme, has_children: true, account, origin, edition, receiving_paths }
     }
 
@@ -123,7 +124,8 @@ impl Owner {
 
     /// An address, and what a PSBT says of it as an output.
     pub fn address(&self, kind: AddressType, steps: &[u32]) -> (ScriptBuf, Output) {
-        let (key, mut output) = (self.key(steps), Output::default());
+        let key = self.key(steps);
+        let mut output = Output::default();
         let segwit = ScriptBuf::new_p2wpkh(&CompressedPublicKey(key).wpubkey_hash());
         if kind == AddressType::P2tr {
             output.tap_key_origins.insert(key.into(), (Vec::new(), self.source(steps)));
@@ -262,10 +264,8 @@ pub fn are_inputs_valid(psbt: &Psbt, transaction: &[u8], indices: impl IntoItera
         script_pubkey_len: script_pubkey.len() as u32,
         value: value.to_sat() as i64,
     };
-    let (utxos, rules) = (
-        spent.iter().map(utxo).collect::<Vec<_>>(),
-        bitcoinconsensus::VERIFY_ALL_PRE_TAPROOT | bitcoinconsensus::VERIFY_TAPROOT,
-    );
+    let utxos = spent.iter().map(utxo).collect::<Vec<_>>();
+    let rules = bitcoinconsensus::VERIFY_ALL_PRE_TAPROOT | bitcoinconsensus::VERIFY_TAPROOT;
     indices.into_iter().all(|index| {
         let TxOut { value, script_pubkey } = &spent[index];
         bitcoinconsensus::verify_with_flags(
@@ -288,7 +288,8 @@ pub type Record = (Vec<u8>, Vec<u8>);
 
 /// The maps of a well-formed PSBT.
 pub fn maps(psbt: &[u8]) -> Vec<Vec<Record>> {
-    let (mut rest, mut maps) = (&psbt[5..], vec![Vec::new()]);
+    let mut rest = &psbt[5..];
+    let mut maps = vec![Vec::new()];
     while !rest.is_empty() {
         let mut part = || <Vec<u8> as bitcoin::consensus::Decodable>::consensus_decode(&mut rest).unwrap();
         match part() {
@@ -309,7 +310,8 @@ pub fn encode_maps(maps: &[Vec<Record>]) -> Vec<u8> {
 
 /// The same PSBT in version 2, with signatures last in their maps, where a signer adds them.
 pub fn version_two(psbt: &Psbt, modifiable: u8) -> Vec<u8> {
-    let (mut maps, tx) = (maps(&psbt.serialize()), &psbt.unsigned_tx);
+    let mut maps = maps(&psbt.serialize());
+    let tx = &psbt.unsigned_tx;
     let count = |n: usize| serialize(&VarInt::from(n));
     let mut fields = vec![vec![
         (2, serialize(&tx.version)),

@@ -31,7 +31,8 @@ fn all_three_memo_programs_are_understood_from_edition_three() {
 
 #[test]
 fn edition_two_counts_rent_for_each_instruction_and_has_no_paying_path() {
-    let (me, vendor) = (own("m"), key(VENDOR));
+    let me = own("m");
+    let vendor = key(VENDOR);
     let payment = [create(tokens_of(vendor), vendor), tokens(me, tokens_of(vendor))];
     let read = facts(&plain(&[payment.clone(), payment.clone(), payment].concat()));
     assert_eq!(read.fee, 6_122_840);
@@ -42,7 +43,8 @@ fn edition_two_counts_rent_for_each_instruction_and_has_no_paying_path() {
 
 #[test]
 fn edition_two_keeps_the_program_and_description_of_an_opaque_transaction() {
-    let (me, other) = (own("m"), public(9));
+    let me = own("m");
+    let other = public(9);
     let unstake = (key(STAKE), vec![other, [3; 32], me], vec![5, 0, 0, 0]);
     let alone = opaque_facts(std::slice::from_ref(&unstake));
     assert_eq!(alone.description, format!("a call of the program {STAKE}, which may do anything with its signers"));

@@ -16,7 +16,8 @@ fn unstake() -> Instruction {
 
 #[test]
 fn staking_shows_the_amount_the_withdrawer_and_the_validator() {
-    let (me, validator) = (own("m"), public(2));
+    let me = own("m");
+    let validator = public(2);
     let lamports = 5_500_000_000_u64.to_le_bytes();
     let funded = [&me[..], &1_u64.to_le_bytes(), b"0", &lamports, &200_u64.to_le_bytes(), &key(STAKE)].concat();
     let steps =
@@ -32,8 +33,13 @@ fn staking_shows_the_amount_the_withdrawer_and_the_validator() {
 
 #[test]
 fn names_tell_keeping_control_from_giving_it_away() {
-    let (me, other, clock, rent) = (own("m"), public(9), key(CLOCK), key(RENT_SYSVAR));
-    let (staker, withdrawer, amount) = (0_u32.to_le_bytes(), 1_u32.to_le_bytes(), 7_u64.to_le_bytes());
+    let me = own("m");
+    let other = public(9);
+    let clock = key(CLOCK);
+    let rent = key(RENT_SYSVAR);
+    let staker = 0_u32.to_le_bytes();
+    let withdrawer = 1_u32.to_le_bytes();
+    let amount = 7_u64.to_le_bytes();
     let call = |program: &str, data: &[&[u8]]| (key(program), vec![ACCOUNT, me], data.concat());
     let vote = "Vote111111111111111111111111111111111111111";
     for (instruction, name) in [
@@ -84,7 +90,8 @@ fn a_deposit_address_is_another_recipient_even_if_it_signs() {
 
 #[test]
 fn the_program_is_named_behind_a_durable_nonce_only() {
-    let (me, price) = (own("m"), budget(3, &[0; 8]));
+    let me = own("m");
+    let price = budget(3, &[0; 8]);
     let read = Request::new(&[advance(me), price, unstake()]).opaque();
     let names = ["System.AdvanceNonceAccount", "ComputeBudget.SetComputeUnitPrice", "Stake.Deactivate"];
     assert_eq!(read.instructions, names);
@@ -101,7 +108,8 @@ fn the_program_is_named_behind_a_durable_nonce_only() {
 fn an_account_from_a_lookup_table_is_never_taken_for_our_own() {
     // The recipient is the first account of the table, and our signer comes after it.
     let withdraw = [&[1, 3, 2, 3, 0, 12, 4, 0, 0, 0][..], &7_u64.to_le_bytes()].concat();
-    let (accounts, table) = ([own("m"), key(STAKE), ACCOUNT], [&[1][..], &[7; 32], &[1, 0, 0]].concat());
+    let accounts = [own("m"), key(STAKE), ACCOUNT];
+    let table = [&[1][..], &[7; 32], &[1, 0, 0]].concat();
     let mut request = Request::new(&[]);
     request.content.transaction =
         [&[0x80, 1, 0, 0, 3][..], accounts.as_flattened(), &[9; 32], &[1], &withdraw, &table].concat();

@@ -29,7 +29,8 @@ fn sync(account: Key) -> Instruction {
 
 #[test]
 fn a_receiving_path_is_derived_and_need_not_sign() {
-    let (me, deposit) = (own("m"), own("m/0/7"));
+    let me = own("m");
+    let deposit = own("m/0/7");
     for payment in [sol(me, deposit, 250), tokens(me, tokens_of(deposit)), sol(me, wrapped(deposit), 250)] {
         let request = Request::new(&[payment]).paying("m/0/7");
         let read = request.facts();
@@ -46,7 +47,9 @@ fn a_receiving_path_is_derived_and_need_not_sign() {
 
 #[test]
 fn a_receiving_path_that_is_not_paid_is_refused() {
-    let (me, deposit, vendor) = (own("m"), own("m/0/7"), key(VENDOR));
+    let me = own("m");
+    let deposit = own("m/0/7");
+    let vendor = key(VENDOR);
     let mut as_reference = sol(me, vendor, 1);
     as_reference.1.push(deposit);
     let from_the_deposit = Request::signed_by(&["m", "m/0/7"], &[], &[tokens(deposit, tokens_of(me))]);
@@ -58,7 +61,8 @@ fn a_receiving_path_that_is_not_paid_is_refused() {
 
 #[test]
 fn a_sweep_may_close_the_deposits_account() {
-    let (me, deposit) = (own("m"), own("m/0/7"));
+    let me = own("m");
+    let deposit = own("m/0/7");
     let sweep = |to| [tokens(deposit, tokens_of(me)), close(tokens_of(deposit), to, deposit)];
     let expected = ["transfer 250+0 m/0/7>m", "close-account 0+0 m/0/7>m"];
     let read = Request::signed_by(&["m", "m/0/7"], &[], &sweep(me)).facts();
@@ -73,7 +77,9 @@ fn a_sweep_may_close_the_deposits_account() {
 
 #[test]
 fn rent_is_counted_once_for_each_account_and_is_a_payment_if_nothing_else_is_paid() {
-    let (me, deposit, vendor) = (own("m"), own("m/0/7"), key(VENDOR));
+    let me = own("m");
+    let deposit = own("m/0/7");
+    let vendor = key(VENDOR);
     let payment = [create(tokens_of(vendor), vendor), tokens(me, tokens_of(vendor))];
     let read = Request::new(&[payment.clone(), payment.clone(), payment].concat()).facts();
     assert_eq!((read.payouts.len(), read.fee, rent_bytes(&read)), (3, 5_000, TOKEN_ACCOUNT_BYTES));
@@ -88,7 +94,8 @@ fn rent_is_counted_once_for_each_account_and_is_a_payment_if_nothing_else_is_pai
 
 #[test]
 fn a_payee_without_a_private_key_is_marked_for_the_policy() {
-    let (me, vault) = (own("m"), tokens_of(public(9)));
+    let me = own("m");
+    let vault = tokens_of(public(9));
     for instructions in [
         vec![sol(me, vault, 1)],
         vec![create(tokens_of(vault), vault)],
@@ -110,7 +117,8 @@ fn a_new_account_at_an_own_address_is_opaque() {
 
 #[test]
 fn sol_in_a_wrapped_account_belongs_to_its_owner() {
-    let (me, vendor) = (own("m"), key(VENDOR));
+    let me = own("m");
+    let vendor = key(VENDOR);
     let mut open = create(wrapped(me), me);
     open.1[3] = key(WRAPPED_SOL);
     let read = Request::new(&[open, sol(me, wrapped(me), 9), sync(wrapped(me)), close(wrapped(me), me, me)]).facts();
@@ -118,7 +126,8 @@ fn sol_in_a_wrapped_account_belongs_to_its_owner() {
     assert_eq!((read.payouts.len(), rent_bytes(&read)), (0, TOKEN_ACCOUNT_BYTES));
 
     let payee = |request: Request| request.facts().payouts.into_iter().map(|one| (one.to, one.payee)).next().unwrap();
-    let (account, to_vendor) = (address(&wrapped(vendor)), [sol(me, wrapped(vendor), 9), sync(wrapped(vendor))]);
+    let account = address(&wrapped(vendor));
+    let to_vendor = [sol(me, wrapped(vendor), 9), sync(wrapped(vendor))];
     assert_eq!(payee(Request::new(&to_vendor).with_payee(vendor)), (VENDOR.into(), Payee::Wallet));
     assert_eq!(payee(Request::new(&to_vendor)), (account.clone(), Payee::TokenAccount));
     assert_eq!(payee(Request::new(&to_vendor[..1])), (account, Payee::ProgramAddress));
@@ -166,11 +175,14 @@ fn sol_is_wrapped_only_under_the_program_that_owns_the_mint_from_edition_four() 
 #[test]
 fn token_2022_has_accounts_of_its_own_and_may_withhold_a_fee() {
     // The account is the one that solders derives for the vendor and PYUSD.
-    let (mint, account) =
-        (key("2b1kV6DkPAnxd5ixfnxCpjxmKwqjjaYmCZfHsFu24GXo"), key("3hZ5WQn9WnAzkb4pmeDkYqZDiR9z23QtTuCphajSZvuP"));
-    let (me, vendor, program) = (own("m"), key(VENDOR), key(TOKEN_2022));
+    let mint = key("2b1kV6DkPAnxd5ixfnxCpjxmKwqjjaYmCZfHsFu24GXo");
+    let account = key("3hZ5WQn9WnAzkb4pmeDkYqZDiR9z23QtTuCphajSZvuP");
+    let me = own("m");
+    let vendor = key(VENDOR);
+    let program = key(TOKEN_2022);
     let mut open = create(account, vendor);
-    (open.1[3], open.1[5]) = (mint, program);
+    open.1[3] = mint;
+    open.1[5] = program;
     let transfer = |kind: &[u8], fee: &[u8], extra: &[Key]| {
         let data = [kind, &250_u64.to_le_bytes(), &[6], fee].concat();
         (program, [&[[4; 32], mint, account, me], extra].concat(), data)

@@ -8,7 +8,9 @@ fn sponsoring(instructions: &[Instruction]) -> Request {
 
 #[test]
 fn a_customers_instructions_cost_only_the_fee() {
-    let (me, customer, vendor) = (own("m"), public(9), key(VENDOR));
+    let me = own("m");
+    let customer = public(9);
+    let vendor = key(VENDOR);
     let instructions =
         [tokens(customer, tokens_of(vendor)), sol(customer, me, 1), close(tokens_of(customer), me, customer)];
     let read = sponsoring(&instructions).facts();
@@ -18,7 +20,8 @@ fn a_customers_instructions_cost_only_the_fee() {
 
 #[test]
 fn rent_for_a_customers_transfer_is_a_payment_each_time_it_can_be_taken() {
-    let (customer, vendor) = (public(9), key(VENDOR));
+    let customer = public(9);
+    let vendor = key(VENDOR);
     let gifts = |instructions: &[Instruction]| -> Vec<_> {
         let payouts = sponsoring(instructions).facts().payouts;
         payouts.into_iter().map(|one| (one.method, one.rent_bytes, one.to)).collect()
@@ -31,7 +34,9 @@ fn rent_for_a_customers_transfer_is_a_payment_each_time_it_can_be_taken() {
 
 #[test]
 fn an_instruction_that_could_use_our_signature_or_funds_is_opaque() {
-    let (me, customer, vendor) = (own("m"), public(9), key(VENDOR));
+    let me = own("m");
+    let customer = public(9);
+    let vendor = key(VENDOR);
     let with_us = |(program, accounts, data): Instruction| (program, [accounts, vec![me]].concat(), data);
     let mut as_delegate = tokens(customer, tokens_of(vendor));
     as_delegate.1[0] = tokens_of(me);
@@ -51,7 +56,9 @@ fn an_instruction_that_could_use_our_signature_or_funds_is_opaque() {
 
 #[test]
 fn only_the_fee_payer_sponsors_and_never_its_own_address() {
-    let (me, customer, deposit) = (own("m"), public(9), own("m/0/7"));
+    let me = own("m");
+    let customer = public(9);
+    let deposit = own("m/0/7");
     let mut paid_by_the_customer = Request::new(&[]);
     paid_by_the_customer.content.transaction = message(&[customer, me], &[sol(customer, me, 1), sol(me, customer, 1)]);
     let read = paid_by_the_customer.opaque();

@@ -27,8 +27,11 @@ fn json_of_both_libraries_gives_their_transaction_id() {
 
 #[test]
 fn every_form_of_a_file_gives_the_same_content() {
-    let (content, document, signed) = (raw_data("trx"), &VECTORS["trx"], bytes(&VECTORS["signed"]["trx"]));
-    let (digits, pretty) = (hex::encode(&content), format!("{document:#}\n\n").replace('\n', "\r\n"));
+    let content = raw_data("trx");
+    let document = &VECTORS["trx"];
+    let signed = bytes(&VECTORS["signed"]["trx"]);
+    let digits = hex::encode(&content);
+    let pretty = format!("{document:#}\n\n").replace('\n', "\r\n");
     let utf16 = |text: &str| format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
     let unsigned_transaction = &signed[..signed.len() - 67];
     let mut visible = json!({ "visible": true, "raw_data": document["raw_data"] });
@@ -105,8 +108,10 @@ fn other_files_are_refused_with_the_cause() {
 #[test]
 fn signed_json_repeats_only_what_was_compared() {
     let public_key = bytes(&VECTORS["public_key"]);
-    let (document, theirs) = (&VECTORS["tronpy-usdt"], bytes(&VECTORS["tronpy_signature"]));
-    let (unsigned, id) = (read(document).unwrap(), bytes(&document["txID"]));
+    let document = &VECTORS["tronpy-usdt"];
+    let theirs = bytes(&VECTORS["tronpy_signature"]);
+    let unsigned = read(document).unwrap();
+    let id = bytes(&document["txID"]);
     let produced = ProducedSignature { public_key: &public_key, signed_bytes: &id, signature: &theirs[..64] };
     let signed = assemble(WalletFormat::TronTransaction, unsigned.raw_data(), &[produced]).unwrap().transaction;
     let mut expected = document.clone();

@@ -31,7 +31,8 @@ fn only_the_canonical_encoding_is_accepted() {
     for tail in ["188101187f", "1881012001"] {
         assert_refused(&edited("trx", "18c096b102", tail), Reason::TxUnparseable, "`TransferContract` has");
     }
-    let (contract, whole) = (&trx[21..trx.len() - 7], bytes(&VECTORS["signed"]["trx"]));
+    let contract = &trx[21..trx.len() - 7];
+    let whole = bytes(&VECTORS["signed"]["trx"]);
     assert_refused(&appended(contract), Reason::TxUnparseable, "has 2 contracts");
     assert_refused(&trx[..21], Reason::TxUnparseable, "has 0 contracts");
     for content in [&trx[..trx.len() - 1], &whole, hex::encode(&trx).as_bytes(), VECTORS["trx"].to_string().as_bytes()]

@@ -135,7 +135,8 @@ mod tests {
 
     #[test]
     fn expired_certificate_is_critical_for_a_peer_and_a_warning_for_a_client() {
-        let (node, not_after) = (NodeName::parse("node-1").unwrap(), UnixMillis(90 * DAY_MS));
+        let node = NodeName::parse("node-1").unwrap();
+        let not_after = UnixMillis(90 * DAY_MS);
         let severity =
             |whose, now| certificate_expiry(&node, whose, "other", not_after, now).map(|finding| finding.severity);
         assert_eq!(severity("peer", UnixMillis(0)), None);

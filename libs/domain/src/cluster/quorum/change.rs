@@ -127,7 +127,8 @@ fn check_counts(before: &Roster, after: &Roster) -> Result<(), BadRosterChange> 
     if stay < needed {
         return Err(BadRosterChange::TooFewStay { stay, needed });
     }
-    let (votes, needed) = (Quorum::for_roster(after).votes(), min_honest_overlap(after.max_spare(), after));
+    let votes = Quorum::for_roster(after).votes();
+    let needed = min_honest_overlap(after.max_spare(), after);
     if votes < needed { Err(BadRosterChange::QuorumTooSmall { votes, needed }) } else { Ok(()) }
 }
 
@@ -195,7 +196,8 @@ pub fn sync_sources(roster: &Roster, own_name: &NodeName) -> Option<Quorum> {
     let max_spare =
         |from: usize| history.iter().skip(from).filter_map(|r| Quorum::for_roster(r).spare_voters()).max().unwrap_or(0);
     let before_join_index = history.iter().position(|past| !past.has_machine(own_entry))?;
-    let (before, after) = (history.get(before_join_index)?, history.get(before_join_index.checked_sub(1)?)?);
+    let before = history.get(before_join_index)?;
+    let after = history.get(before_join_index.checked_sub(1)?)?;
     let remaining_nodes: Vec<_> = before.nodes.iter().filter(|node| after.has_machine(node)).collect();
     if remaining_nodes.len() < min_honest_overlap(max_spare(before_join_index), before) {
         return None;

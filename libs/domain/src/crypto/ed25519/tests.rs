@@ -36,7 +36,8 @@ impl Subject {
     fn new(seed: usize, torsion: EdwardsPoint) -> Self {
         let secret = scalar(seed);
         let point = EdwardsPoint::mul_base(&secret) + torsion;
-        let (key, with_table) = (point.compress().0, Verifier::new());
+        let key = point.compress().0;
+        let with_table = Verifier::new();
         count_uses(&with_table.busy_keys, &key, point, USES_TO_BUILD);
         Self { secret, key, with_table, plain: Verifier::new() }
     }
@@ -108,7 +109,8 @@ fn nonce_point_of_small_order_is_refused_although_the_equation_holds() {
 fn non_canonical_points() -> Vec<[u8; 32]> {
     let encoding = |first, middle, last| {
         let mut bytes = [middle; 32];
-        (bytes[0], bytes[31]) = (first, last);
+        bytes[0] = first;
+        bytes[31] = last;
         bytes
     };
     let large_y = (0xed..=0xff).flat_map(|first| [encoding(first, 0xff, 0x7f), encoding(first, 0xff, 0xff)]);
@@ -128,7 +130,8 @@ fn non_canonical_r_and_s_are_refused() {
         let mut carry = 1_u16;
         for (byte, addend) in signature[32..].iter_mut().zip((-Scalar::ONE).to_bytes()) {
             let [low, high] = (u16::from(*byte) + u16::from(addend) + carry).to_le_bytes();
-            (*byte, carry) = (low, u16::from(high));
+            *byte = low;
+            carry = u16::from(high);
         }
         assert!(!subject.verdict(b"m", &signature));
     }
@@ -182,7 +185,8 @@ fn only_new_valid_signatures_earn_a_table() {
 
 #[test]
 fn tables_are_bounded_and_only_idle_keys_lose_theirs() {
-    let (busy_keys, point) = (BusyKeys::default(), ED25519_BASEPOINT_POINT);
+    let busy_keys = BusyKeys::default();
+    let point = ED25519_BASEPOINT_POINT;
     let tables = u8::try_from(TABLES_MAX).unwrap();
     let with_table = || (0..=u8::MAX).filter(|key| busy_keys.table(&[*key; 32]).is_some()).collect::<Vec<_>>();
     (0..tables).for_each(|key| count_uses(&busy_keys, &[key; 32], point, USES_TO_BUILD));

@@ -130,7 +130,8 @@ pub(super) fn check(text: &str) -> Result<(), BadIban> {
     }
     let country = country.to_owned();
     let Some(bban_structure) = bban_structure(&country) else { return Err(BadIban::Country { country }) };
-    let (expected, actual) = (4 + bban_structure.len(), text.chars().count());
+    let expected = 4 + bban_structure.len();
+    let actual = text.chars().count();
     if expected != actual {
         return Err(BadIban::Length { country, expected, actual });
     }
@@ -200,7 +201,8 @@ impl BbanCharClass {
 /// The kind of each character in a country's BBAN.
 fn bban_structure(country: &str) -> Option<Vec<BbanCharClass>> {
     let (_, bban_structure) = BBANS.into_iter().find(|(listed_country, _)| *listed_country == country)?;
-    let (mut classes, mut count) = (Vec::new(), 0);
+    let mut classes = Vec::new();
+    let mut count = 0;
     for c in bban_structure.chars() {
         let kind = match c {
             'n' => BbanCharClass::Digit,

@@ -245,7 +245,8 @@ impl<'a> DomesticAccount<'a> {
     }
 
     fn may_have_iban(&self, iban: &str) -> bool {
-        let (country, bban) = (iban.get(..2), iban.get(4..).unwrap_or_default());
+        let country = iban.get(..2);
+        let bban = iban.get(4..).unwrap_or_default();
         // Of the giros, only Plusgirot's accounts have IBANs of their own.
         let is_plusgiro = || bban.starts_with(PLUSGIRO_IN_IBANS) && !self.is_bankgiro();
         let matches_bank = |member: &str| !uses_sort_codes(country) || bban.contains(member);

@@ -243,7 +243,8 @@ fn bank_code_prefix_is_stripped_from_the_account_number() {
         ("other:SESBA:8327/83279123456789", "other:SESBA:8327/9123456789"),
         ("other:CTBAAU2S/06200010123456", "other:AUBSB:062000/10123456"),
     ] {
-        let (a, b) = (name(a), name(b));
+        let a = name(a);
+        let b = name(b);
         assert!(a.may_match(&b) && b.may_match(&a) && a.suffix() == b.suffix(), "{a} {b}");
     }
     for (a, b) in [

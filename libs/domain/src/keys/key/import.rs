@@ -112,7 +112,8 @@ impl ImportTarget {
     fn from_body(body: &ImportTargetBody) -> Option<Self> {
         let spec = KeySpec::from_bytes(&body.spec.as_ref()?.encode_to_vec()).ok()?;
         let holders = body.holders.iter().map(|node| NodeName::parse(node).ok()).collect::<Option<_>>()?;
-        let (cluster, tenant) = (ClusterId::parse(&body.cluster).ok()?, Tenant::parse(&body.tenant).ok()?);
+        let cluster = ClusterId::parse(&body.cluster).ok()?;
+        let tenant = Tenant::parse(&body.tenant).ok()?;
         Self::new(cluster, tenant, KeyName::parse(&body.name).ok()?, spec, holders).ok()
     }
 }

@@ -61,7 +61,8 @@ mod tests {
 
     #[test]
     fn single_use_identifier_depends_on_every_field() {
-        let (acme, globex) = (Tenant::parse("acme").unwrap(), Tenant::parse("globex").unwrap());
+        let acme = Tenant::parse("acme").unwrap();
+        let globex = Tenant::parse("globex").unwrap();
         let intent_key = |tenant, request, intent| {
             Claimant::of_intent(tenant, RequestId([request; 16]), &Digest([intent; 32])).exclusion_key
         };

@@ -140,7 +140,8 @@ impl BucketLedger {
         }
         let own_reservations = || self.index.by_claimant(claimant).filter(|v| v.claimant == *claimant);
         if let Some(existing) = own_reservations().find(|v| v.intervals == reservation.intervals) {
-            let (first, last) = (existing.first_issued_at.min(issued_at), existing.last_issued_at.max(issued_at));
+            let first = existing.first_issued_at.min(issued_at);
+            let last = existing.last_issued_at.max(issued_at);
             return Ok(VotedReservation { first_issued_at: first, last_issued_at: last, ..existing.clone() });
         }
         if own_reservations().count() >= RESERVATIONS_MAX {

@@ -119,7 +119,8 @@ fn detached_content_is_signed_by_hash_and_has_one_encoding() {
 }
 
 fn with_exact_action(action: ExactAction, content: &[u8]) -> Intent {
-    let (kind, content) = (ExactAction::KIND, action.encode(content.to_vec()));
+    let kind = ExactAction::KIND;
+    let content = action.encode(content.to_vec());
     let (path, chain) = Default::default();
     Intent { action: action.category(), kind, content, path, chain, ..sample() }
 }

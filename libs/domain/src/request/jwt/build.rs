@@ -64,7 +64,8 @@ pub fn token(signing_input: &SecretBytes, signature: &[u8]) -> Zeroizing<String>
 
 /// Removes the whitespace between the tokens of a JSON text.
 fn without_whitespace(json: &str) -> Zeroizing<String> {
-    let (mut in_string, mut is_escaped) = (false, false);
+    let mut in_string = false;
+    let mut is_escaped = false;
     let is_kept = |c: &char| {
         in_string ^= *c == '"' && !is_escaped;
         is_escaped = *c == '\\' && !is_escaped;

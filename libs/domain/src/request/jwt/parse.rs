@@ -28,7 +28,8 @@ impl JwtContent {
             return Err(TOO_LONG);
         }
         let (header, claims) = str::from_utf8(input).ok().and_then(|text| text.split_once('.')).ok_or(BAD_ENCODING)?;
-        let (mut header, mut claims) = (members(header)?, members(claims)?);
+        let mut header = members(header)?;
+        let mut claims = members(claims)?;
         let algorithm = header.remove("alg").and_then(text).ok_or(BAD_ALGORITHM)?;
         let token_type = optional_text(&mut header, "typ")?;
         optional_text(&mut header, "kid")?;
@@ -43,7 +44,8 @@ impl JwtContent {
                 "`jti` must be a string of at least 22 characters that holds 128 random bits"
             )));
         }
-        let (issuer, subject) = (optional_text(&mut claims, "iss")?, optional_text(&mut claims, "sub")?);
+        let issuer = optional_text(&mut claims, "iss")?;
+        let subject = optional_text(&mut claims, "sub")?;
         let audiences = audiences(claims.remove("aud")).ok_or(BAD_AUDIENCE)?;
         let (Some(Json::Integer(issued_at)), Some(Json::Integer(expires_at))) =
             (claims.remove("iat"), claims.remove("exp"))

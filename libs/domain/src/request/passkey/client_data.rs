@@ -46,7 +46,8 @@ impl<'de> Visitor<'de> for Members {
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<ClientData, A::Error> {
         let [mut kind, mut challenge, mut origin, mut top_origin]: [Option<String>; 4] = Default::default();
-        let (mut cross_origin, mut names) = (None::<bool>, BTreeSet::new());
+        let mut cross_origin = None::<bool>;
+        let mut names = BTreeSet::new();
         while let Some(name) = map.next_key::<String>()? {
             match name.as_str() {
                 "type" => kind = map.next_value()?,

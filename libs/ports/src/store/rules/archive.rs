@@ -146,7 +146,8 @@ fn shrink<'a>(tables: &dyn Tables, request: RequestRef<'a>, cutoff: Cutoff) -> E
 /// A peer's refusal says nothing about other nodes, so a copy is either completed or of unknown outcome.
 fn inherit(tables: &dyn Tables, reported: &Tombstone) -> Edits<'static> {
     let id = &reported.reserved_id;
-    let (request, completed) = ((&id.tenant, &id.request), reported.outcome == TombstoneOutcome::Completed);
+    let request = (&id.tenant, &id.request);
+    let completed = reported.outcome == TombstoneOutcome::Completed;
     if let Some(own) = tables.shrink_candidate(request)? {
         // A result already binds the ID, and one peer's word must not end a request that approvers are reading.
         if own.outcome == TombstoneOutcome::Completed || own.pending {

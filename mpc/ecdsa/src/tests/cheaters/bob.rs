@@ -43,7 +43,8 @@ impl<'a> Bob<'a> {
     }
 
     fn respond(&mut self, checksum: &Checksum) {
-        let (x, expand) = (self.round.state(CHEATER).0.peers[&party(VICTIM)].ots.x, self.id.generator());
+        let x = self.round.state(CHEATER).0.peers[&party(VICTIM)].ots.x;
+        let expand = self.id.generator();
         let seeds = with_secrets(self.signers.pairing(CHEATER, VICTIM), |secrets| secrets.bob.0.clone());
         let t = seeds.into_iter().zip(0..).map(|([seed, _], index)| expand(index, seed));
         let checksums: Vec<u8> = [x].into_iter().chain(t).flat_map(|v| checksum.of(&v).to_le_bytes()).collect();

@@ -62,8 +62,10 @@ pub fn chain_code_chosen_after_the_commitment() -> Outcome {
 
 pub fn commitment_copied_from_the_victim() -> Outcome {
     let mut round = start();
-    let (copied, Dealer { chain_part, salt, .. }) = (polynomial(&round, VICTIM), &round.states[&VICTIM].0);
-    let (parts, cheater) = ((*chain_part, *salt), &mut round.state(CHEATER).0);
+    let copied = polynomial(&round, VICTIM);
+    let Dealer { chain_part, salt, .. } = &round.states[&VICTIM].0;
+    let parts = (*chain_part, *salt);
+    let cheater = &mut round.state(CHEATER).0;
     (cheater.chain_part, cheater.salt) = parts;
     set_polynomial(cheater, copied);
     commit_again(&mut round);

@@ -12,7 +12,8 @@ use tally_domain::digest::TaggedHash;
 
 fn at_a_node(cheat: impl FnOnce(&mut Node) -> Result<(), Abort>) -> Outcome {
     let mut victim = Node::new(VICTIM, CHEATER, 1);
-    let (nonce, verdict) = (victim.nonce(), cheat(&mut victim));
+    let nonce = victim.nonce();
+    let verdict = cheat(&mut victim);
     (verdict, if victim.nonce() == nonce { Fate::Kept } else { Fate::Retired })
 }
 
@@ -23,13 +24,15 @@ pub fn new_nonce_for_every_session() -> Outcome {
 /// Makes Y of one transfer the identity. The seed would then not depend on the victim's secret.
 fn with_identity(index: u8, bit: u8) -> Outcome {
     at_a_node(|victim| {
-        let (own, other) = (name(VICTIM), name(CHEATER));
+        let own = name(VICTIM);
+        let other = name(CHEATER);
         let context = TaggedHash::new("tally/v1/ecdsa/pairing").field(own.as_str().as_bytes()).field(&victim.nonce());
         let context = context.field(other.as_str().as_bytes()).field(&offer(1)[..32]).finish();
         let direction = TaggedHash::new("tally/v1/ecdsa/pairing/direction").field(&context.0);
         let direction = direction.field(own.as_str().as_bytes()).finish();
         let mut setup = simple_setup();
-        let (pair, position) = (&mut setup.as_chunks_mut().0[1 + 2 * usize::from(index)..], usize::from(bit));
+        let pair = &mut setup.as_chunks_mut().0[1 + 2 * usize::from(index)..];
+        let position = usize::from(bit);
         pair[position] = encode_point(&-hash_to_curve(&direction, index, bit, &pair[1 - position]).unwrap());
         victim.answer(&offer(1)).0.receive_setup(party(CHEATER), &setup)
     })
@@ -45,7 +48,8 @@ pub fn last_point_is_the_identity() -> Outcome {
 
 pub fn two_setups_for_one_pairing() -> Outcome {
     at_a_node(|victim| {
-        let ((mut first, _), (mut second, _)) = (victim.answer(&offer(1)), victim.answer(&offer(1)));
+        let (mut first, _) = victim.answer(&offer(1));
+        let (mut second, _) = victim.answer(&offer(1));
         let mut setup = simple_setup();
         first.receive_setup(party(CHEATER), &setup).unwrap();
         *setup.last_mut().unwrap() ^= 1;
@@ -63,8 +67,8 @@ pub fn id_of_another_pairing() -> Outcome {
 
 pub fn second_session_after_a_failed_check() -> Outcome {
     among(TWO, |signers| {
-        let (mut first, second) =
-            (signers.start(Request::Later), signers.start_session(Digest([2; 32]), Request::Later, 3));
+        let mut first = signers.start(Request::Later);
+        let second = signers.start_session(Digest([2; 32]), Request::Later, 3);
         Bob::new(signers, &mut first).use_another_x(&[0], [1; 5]);
         complete(first).unwrap_err();
         complete(second)

@@ -57,7 +57,9 @@ fn add_to_point(bytes: &mut [u8], scalar: Scalar) {
 fn as_alice(cheat: impl FnOnce(&mut Alice)) -> Outcome {
     among(TWO, |signers| {
         let mut round = signers.start(Request::Fixed);
-        let (me, victim, body) = (party(CHEATER), party(VICTIM), round.body(VICTIM, CHEATER));
+        let me = party(CHEATER);
+        let victim = party(VICTIM);
+        let body = round.body(VICTIM, CHEATER);
         let message = Reader::whole(victim, &body[64..], extension::Message::read).unwrap();
         let pairing = signers.pairing(CHEATER, VICTIM);
         let ots = pairing.receive_extension(&SESSION, (me, victim), body.first_chunk().unwrap(), &message).unwrap();
@@ -166,9 +168,10 @@ pub fn false_salt_among_three() -> Outcome {
 pub fn nonce_commitment_copied_from_the_victim() -> Outcome {
     among(TWO, |signers| {
         let mut round = signers.start(Request::Later);
-        let (copied, Own { k, big_r, salt, .. }) =
-            (round.body(VICTIM, CHEATER).to_vec(), &*round.states[&VICTIM].0.own);
-        let (secrets, own) = ((*k, *big_r, *salt), &mut round.state(CHEATER).0.own);
+        let copied = round.body(VICTIM, CHEATER).to_vec();
+        let Own { k, big_r, salt, .. } = &*round.states[&VICTIM].0.own;
+        let secrets = (*k, *big_r, *salt);
+        let own = &mut round.state(CHEATER).0.own;
         (own.k, own.big_r, own.salt) = secrets;
         round.forge(32, &copied[32..64]);
         complete(round)
@@ -208,7 +211,8 @@ fn two_nonce_commitments_for_two_peers_give_different_lists_of_commitments() {
         let mut round = round.next(AwaitingExtensions::multiply).unwrap();
         (round.state(index).commitments(), round.open_at(index).unwrap().big_r)
     };
-    let ((first_list, first_point), (second_list, second_point)) = (view(VICTIM, ZERO), view(BYSTANDER, ONE));
+    let (first_list, first_point) = view(VICTIM, ZERO);
+    let (second_list, second_point) = view(BYSTANDER, ONE);
     assert_eq!(second_point - first_point, ProjectivePoint::GENERATOR);
     assert_eq!(first_list[..64], second_list[..64]);
     assert_ne!(first_list[64..], second_list[64..]);

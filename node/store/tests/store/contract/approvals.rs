@@ -160,7 +160,9 @@ fn released_request_id_is_no_longer_pending_approval() {
 }
 
 fn cancel(n: u64, envelope: &[u8]) -> Write {
-    let (tenant, request, at) = (tenant(), request(n), UnixMillis(7));
+    let tenant = tenant();
+    let request = request(n);
+    let at = UnixMillis(7);
     Write::Approval(ApprovalWrite::Cancel(CancellationRow { tenant, request, envelope: envelope.to_vec(), at }))
 }
 

@@ -19,7 +19,8 @@ fn begin(bundle: BundleName, envelope: Option<&str>) -> Write {
 }
 
 fn propose(after: BundleName, bundle: BundleName) -> Write {
-    let (previous, envelope) = (after.digest, b"envelope".to_vec());
+    let previous = after.digest;
+    let envelope = b"envelope".to_vec();
     Write::Bundle(BundleWrite::Propose {
         bundle,
         previous,
@@ -44,7 +45,9 @@ fn veto(bundle: BundleName) -> Write {
 }
 
 fn activate(after: BundleName, bundle: BundleName) -> Write {
-    let (previous, envelope, certificate) = (after.digest, b"envelope".to_vec(), b"votes".to_vec());
+    let previous = after.digest;
+    let envelope = b"envelope".to_vec();
+    let certificate = b"votes".to_vec();
     Write::Bundle(BundleWrite::Activate { bundle, previous, envelope, certificate, at: AT })
 }
 
@@ -56,7 +59,8 @@ fn still_active(bundle: BundleName) -> Write {
 fn s_2_4_signed_initial_bundle_cannot_be_replaced_by_reinitialising() {
     for mut engine in engines() {
         let s = engine.store();
-        let (first, other) = (name(1, "first"), name(1, "other"));
+        let first = name(1, "first");
+        let other = name(1, "other");
         // An unsigned policy directory can be replaced freely.
         assert_commits(s, begin(other, None));
         assert_commits(s, begin(first, Some("envelope")));
@@ -75,7 +79,9 @@ fn s_2_4_signed_initial_bundle_cannot_be_replaced_by_reinitialising() {
 fn s_2_3_next_bundle_must_follow_the_active_one_and_have_a_higher_number() {
     for engine in engines() {
         let s = engine.store();
-        let (first, second, third) = (name(1, "first"), name(2, "second"), name(3, "third"));
+        let first = name(1, "first");
+        let second = name(2, "second");
+        let third = name(3, "third");
         assert_commits(s, begin(first, Some("envelope")));
         assert_commits(s, propose(first, second));
         assert_conflicts(s, propose(first, name(2, "fork")), Conflict::BundleForked);
@@ -96,7 +102,9 @@ fn s_2_3_next_bundle_must_follow_the_active_one_and_have_a_higher_number() {
 fn certified_bundle_overrides_a_competing_proposal() {
     for engine in engines() {
         let s = engine.store();
-        let (first, seen, voted) = (name(1, "first"), name(2, "seen"), name(2, "voted"));
+        let first = name(1, "first");
+        let seen = name(2, "seen");
+        let voted = name(2, "voted");
         assert_commits(s, begin(first, Some("envelope")));
         assert_commits(s, propose(first, seen));
         assert_commits(s, activate(first, voted));
@@ -109,7 +117,9 @@ fn certified_bundle_overrides_a_competing_proposal() {
 fn s_2_3_node_votes_for_one_successor_bundle_and_never_for_a_vetoed_one() {
     for engine in engines() {
         let s = engine.store();
-        let (first, second, third) = (name(1, "first"), name(2, "second"), name(3, "third"));
+        let first = name(1, "first");
+        let second = name(2, "second");
+        let third = name(3, "third");
         assert_commits(s, begin(first, Some("envelope")));
         assert_commits(s, propose(first, second));
         assert_commits(s, veto(second));
@@ -135,7 +145,8 @@ fn s_2_3_node_votes_for_one_successor_bundle_and_never_for_a_vetoed_one() {
 fn write_batch_rolls_back_when_another_bundle_is_active() {
     for engine in engines() {
         let s = engine.store();
-        let (first, second) = (name(1, "first"), name(2, "second"));
+        let first = name(1, "first");
+        let second = name(2, "second");
         assert_commits(s, begin(first, Some("envelope")));
         assert_commits(s, still_active(first));
         assert_commits(s, activate(first, second));
@@ -151,7 +162,9 @@ fn rounds_only_rise_and_only_a_proposal_can_be_discarded() {
     use tally_domain::activation::rounds::{Round, VoteKind};
     for mut engine in engines() {
         let s = engine.store();
-        let (first, second, fork) = (name(1, "first"), name(2, "second"), name(2, "fork"));
+        let first = name(1, "first");
+        let second = name(2, "second");
+        let fork = name(2, "fork");
         let row = |number, proof: Option<&[u8]>| RoundRow {
             kind: VoteKind::Repeatable,
             round: Round { number, bundle: second },

@@ -92,7 +92,10 @@ fn pending_import_is_replaced_only_by_an_import_of_the_same_key() {
 
 #[test]
 fn a_share_with_a_vote_stays_until_its_epoch_or_a_later_one_is_certified() {
-    let (first, dropped, second, third) = (record(1, "b"), record(2, "c"), record(2, "b"), record(3, "c"));
+    let first = record(1, "b");
+    let dropped = record(2, "c");
+    let second = record(2, "b");
+    let third = record(3, "c");
     for mut engine in engines() {
         let s = engine.store();
         commit(s, vec![put(&first, b"one"), prepare(&dropped, b"dropped"), prepare(&second, b"two")]).unwrap();
@@ -141,7 +144,8 @@ fn syncing_a_key_preserves_its_share_and_a_backup_must_match_its_epoch() {
 
 #[test]
 fn only_the_switch_to_new_shares_resets_a_keys_interrupted_checks() {
-    let (first, second) = (record(1, "b"), record(2, "b"));
+    let first = record(1, "b");
+    let second = record(2, "b");
     let interrupt = |name: &str| Write::CheckInterrupted { key: key(name), peer: node("b"), at: AT };
     let counted = |s: &dyn Store| s.interrupted_checks().unwrap().into_iter().map(|row| row.key).collect::<Vec<_>>();
     for mut engine in engines() {

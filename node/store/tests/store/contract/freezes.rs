@@ -14,7 +14,8 @@ fn of_key(name: &str) -> Scope {
 }
 
 fn freeze(name: &FreezeName, scope: &Scope) -> Write {
-    let (name, scope) = (name.clone(), scope.clone());
+    let name = name.clone();
+    let scope = scope.clone();
     Write::Freeze(FreezeWrite::Put { name, scope, message: b"statement".to_vec(), at: UnixMillis(5) })
 }
 
@@ -93,7 +94,8 @@ fn batches_after_a_freeze_in_the_same_transaction_are_rejected() {
 fn lifted_freeze_cannot_be_replayed_but_a_new_freeze_applies() {
     for mut engine in engines() {
         let s = engine.store();
-        let (first, second) = (name("node-1", 1), name("node-1", 2));
+        let first = name("node-1", 1);
+        let second = name("node-1", 2);
         assert_commits(s, freeze(&first, &of_key("hot")));
         assert_commits(s, freeze(&second, &of_key("hot")));
         assert_commits(s, lift(b"one", &[&first]));
@@ -127,7 +129,8 @@ fn unfreeze_received_before_its_freeze_still_applies() {
 fn rows_round_trip_and_the_first_certificate_is_retained() {
     for engine in engines() {
         let s = engine.store();
-        let (hot, all) = (name("node-1", 1), name("node-2", 1));
+        let hot = name("node-1", 1);
+        let all = name("node-2", 1);
         assert_commits(s, freeze(&all, &Scope::All));
         assert_commits(s, freeze(&hot, &of_key("hot")));
         // A second freeze with the same name changes nothing.

@@ -8,7 +8,8 @@ use tally_ports::store::{Conflict, KekWrite, Store, Write};
 
 fn name_keks(s: &dyn Store) {
     for name in ["vault", "other"] {
-        let (record, intent) = (name.as_bytes().to_vec(), b"intent".to_vec());
+        let record = name.as_bytes().to_vec();
+        let intent = b"intent".to_vec();
         assert_commits(s, Write::PutHsmKey { name: key(name), record, intent, at: UnixMillis(1) });
     }
 }

@@ -52,7 +52,8 @@ fn both_engines_give_the_same_results_and_rows_for_random_write_batches() {
 fn groups_of_random_write_batches_give_the_same_results_as_single_ones() {
     const GROUP: u64 = 8;
     for seed in 0..SEEDS {
-        let ((_dir, sqlite), journal) = (replay::store(), tally_sim::journal::JournalStore::default());
+        let (_dir, sqlite) = replay::store();
+        let journal = tally_sim::journal::JournalStore::default();
         let mut generator = WriteGenerator { rng: StdRng::seed_from_u64(seed), now: UnixMillis(1_000_000) };
         for n in 0..BATCHES / GROUP {
             let group: Vec<Vec<_>> =
@@ -124,7 +125,8 @@ impl WriteGenerator {
 
     fn write(&mut self) -> Write {
         self.now = self.now.plus(self.rng.random_range(0..300));
-        let (tenant, request) = (Tenant::parse(self.pick(TENANTS)).unwrap(), request(self.below(REQUESTS)));
+        let tenant = Tenant::parse(self.pick(TENANTS)).unwrap();
+        let request = request(self.below(REQUESTS));
         match self.below(14) {
             0..5 => self.request(tenant, request),
             5 => Write::Approval(self.approval(tenant, request)),
@@ -144,7 +146,9 @@ impl WriteGenerator {
         match self.below(22) {
             0..8 => {
                 let client = ClientId::parse(self.pick(["payouts", "payouts", "desk"])).unwrap();
-                let (intent_digest, key, action) = (self.digest(), key(self.pick(KEYS)), Action::Sign);
+                let intent_digest = self.digest();
+                let key = key(self.pick(KEYS));
+                let action = Action::Sign;
                 Write::ReserveId(ReserveId { tenant, request, intent_digest, client, key, action, at })
             }
             8..13 => {
@@ -160,11 +164,15 @@ impl WriteGenerator {
     }
 
     fn approval(&mut self, tenant: Tenant, request: RequestId) -> ApprovalWrite {
-        let (envelope, at) = (self.bytes(), self.now);
+        let envelope = self.bytes();
+        let at = self.now;
         match self.below(12) {
             0..4 => {
-                let (intent, owner, expires_at) = (envelope, node(self.pick(NODES)), at.plus(self.below(20_000)));
-                let (bundle, summary) = (self.digest(), self.digest());
+                let intent = envelope;
+                let owner = node(self.pick(NODES));
+                let expires_at = at.plus(self.below(20_000));
+                let bundle = self.digest();
+                let summary = self.digest();
                 ApprovalWrite::MarkPending(PendingApprovalRow {
                     tenant,
                     request,
@@ -188,11 +196,13 @@ impl WriteGenerator {
     }
 
     fn reservation(&mut self, tenant: Tenant, request: RequestId) -> Write {
-        let (bucket, limit) = (bucket(self.pick([0, 1])), LimitId::parse(self.pick(["day", "hour"])).unwrap());
+        let bucket = bucket(self.pick([0, 1]));
+        let limit = LimitId::parse(self.pick(["day", "hour"])).unwrap();
         if self.below(5) == 0 {
             return Write::NameBucket(NamedBucket { bucket, limit, by: vec![("key".into(), self.pick(KEYS).into())] });
         }
-        let (max, amount) = (self.pick([8, 30]), self.pick([1, 2, 5]));
+        let max = self.pick([8, 30]);
+        let amount = self.pick([1, 2, 5]);
         let from = self.rng.random_range(0..=max - amount);
         let charge = Charge { limit, bucket, max, window_ms: 20_000, amount };
         let reservation = BucketReservation::new(&charge, vec![Interval::new(from, from + amount).unwrap()]).unwrap();
@@ -205,7 +215,9 @@ impl WriteGenerator {
     }
 
     fn key(&mut self, request: RequestId) -> Write {
-        let (name, record, at) = (key(self.pick(KEYS)), self.bytes(), self.now);
+        let name = key(self.pick(KEYS));
+        let record = self.bytes();
+        let at = self.now;
         match self.below(4) {
             0 => Write::PutPendingKey { name, request, record, sealed_share: self.bytes(), at },
             1 => Write::ActivateKey { name, record, certificate: self.bytes(), at },
@@ -228,11 +240,14 @@ impl WriteGenerator {
 
     fn kek(&mut self) -> KekWrite {
         use KekState::*;
-        let (kek, number, at) = (key(self.pick(KEYS)), KekNumber(self.pick([1, 1, 2])), self.now);
+        let kek = key(self.pick(KEYS));
+        let number = KekNumber(self.pick([1, 1, 2]));
+        let at = self.now;
         let states = [Enabled, Enabled, Disabled, PendingDestruction { at: UnixMillis(9) }, Destroying, Destroyed];
         match self.below(4) {
             0 => {
-                let (id, check_value) = (KekId([self.pick([1, 2, 3, 4]); 16]), KeyCheckValue([1, 2, 3]));
+                let id = KekId([self.pick([1, 2, 3, 4]); 16]);
+                let check_value = KeyCheckValue([1, 2, 3]);
                 let version = KekVersion { number, id, check_value, state: Enabled, created_at: at };
                 KekWrite::Put { kek, version, wrapped_for_standby: Some(self.bytes()) }
             }
@@ -243,7 +258,8 @@ impl WriteGenerator {
 
     fn freeze(&mut self) -> FreezeWrite {
         let name = FreezeName { by: node(self.pick(NODES)), id: FreezeId([self.pick([1, 2, 3]); 16]) };
-        let (key, at) = (key(self.pick(KEYS)), self.now);
+        let key = key(self.pick(KEYS));
+        let at = self.now;
         match self.below(6) {
             0 => FreezeWrite::Put { name, scope: Scope::All, message: self.bytes(), at },
             1 => FreezeWrite::Put { name, scope: Scope::Key(key), message: self.bytes(), at },
@@ -254,10 +270,12 @@ impl WriteGenerator {
 
     /// A digest covers the bundle's number and the bundle before it, as a real one does.
     fn bundle(&mut self) -> BundleWrite {
-        let (version, fork) = (self.pick([1, 2, 2, 3]), self.pick([0, 0, 1]));
+        let version = self.pick([1, 2, 2, 3]);
+        let fork = self.pick([0, 0, 1]);
         let bundle = BundleName { version: version.into(), digest: Digest::of(&[version, fork]) };
         let previous = Digest::of(&[version - 1, 0]);
-        let (envelope, at) = (self.bytes(), self.now);
+        let envelope = self.bytes();
+        let at = self.now;
         match self.below(9) {
             0 => BundleWrite::Begin { bundle, envelope: self.pick([true, false, false]).then_some(envelope), at },
             1 | 2 => {
@@ -271,7 +289,9 @@ impl WriteGenerator {
     }
 
     fn peer(&mut self) -> Write {
-        let (key, node, epoch) = (key(self.pick(KEYS)), node(self.pick(NODES)), Epoch(self.pick([1, 2])));
+        let key = key(self.pick(KEYS));
+        let node = node(self.pick(NODES));
+        let epoch = Epoch(self.pick([1, 2]));
         let n = self.below(4);
         match self.below(13) {
             0 => Write::Ban { key, epoch, peer: node, check: n.to_string() },

@@ -231,7 +231,8 @@ fn s_3_4_reservations_from_an_older_version_conflict_and_are_counted() {
     SCHEMA_10.iter().for_each(|script| file.execute_batch(script).unwrap());
     file.execute_batch("PRAGMA application_id = 0x746c6c79; PRAGMA user_version = 10").unwrap();
     for (n, from, to) in [(1, 0_u128, 500_u128), (2, 1_700, 2_000), (3, 3_400, 3_700)] {
-        let (request, at) = (request(n).0, NOW.0.cast_signed());
+        let request = request(n).0;
+        let at = NOW.0.cast_signed();
         file.execute(
             "INSERT INTO claim VALUES (?1, ?2, ?3, 'acme', ?4, 1, ?5, ?5)",
             rusqlite::params![bucket(1).0.0, from.to_be_bytes(), to.to_be_bytes(), request, at],

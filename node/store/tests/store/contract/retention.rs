@@ -60,7 +60,8 @@ fn apply_retention(s: &dyn Store, now: UnixMillis) {
 #[test]
 fn only_marked_entries_are_dropped_and_the_log_keeps_its_size() {
     for mut engine in engines() {
-        let (s, content) = (engine.store(), ContentId(Digest([3; 32])));
+        let s = engine.store();
+        let content = ContentId(Digest([3; 32]));
         let put_key = |key: &[u8]| Write::Archive(ArchiveWrite::PutKey(key.to_vec()));
         log(s, vec![Write::IndexContent(content), put_key(b"key"), put_key(b"key")], 600);
         assert_conflicts(s, put_key(b"other"), Conflict::KeyExists);
@@ -178,7 +179,8 @@ fn tombstone_refuses_every_write_for_its_id() {
 #[test]
 fn copied_tombstone_only_adds_to_what_a_node_knows() {
     for engine in engines() {
-        let (s, other) = (engine.store(), Tenant::parse("other").unwrap());
+        let s = engine.store();
+        let other = Tenant::parse("other").unwrap();
         log(s, vec![reserve_id(1), refuse(1, "POLICY_DENIED"), reserve_id(2), complete(2, b"result")], 1);
         apply_retention(s, LATE);
         commit(s, vec![reserve_id(4), inherit(id_reservation(3, b"intent"), Refused("REJECTED".into()))]).unwrap();
@@ -220,7 +222,8 @@ fn store_grows_by_at_most_100_bytes_for_each_shrunk_request() {
         let writes = (0..REQUESTS).flat_map(|i| {
             let random = Digest::of(&(round * REQUESTS + i).to_be_bytes());
             let n = u64::from_be_bytes(random.0[..8].try_into().unwrap()) / 2;
-            let (key, at) = (key(&"k".repeat(40)), UnixMillis(1_800_000_000_000));
+            let key = key(&"k".repeat(40));
+            let at = UnixMillis(1_800_000_000_000);
             [
                 Write::ReserveId(ReserveId { key, at, ..id_reservation(n, b"intent") }),
                 put_verdict(n, "alice", Verdict::Approve, &[1; 100]),

@@ -19,7 +19,8 @@ fn certified(retirement: KeyRetirement, certificate: &[u8]) -> Write {
 }
 
 fn share(name: &str) -> Write {
-    let (record, sealed_share) = (b"record".to_vec(), b"sealed".to_vec());
+    let record = b"record".to_vec();
+    let sealed_share = b"sealed".to_vec();
     Write::PutPendingKey { name: key(name), request: request(1), record, sealed_share, at: AT }
 }
 
@@ -56,7 +57,8 @@ fn erasing_a_share_requires_a_certificate_and_no_freeze() {
         for write in [Destroyable, EraseShare] {
             assert_conflicts(s, hot(write), Conflict::Frozen(name.clone(), Scope::All));
         }
-        let (intent, lifts) = (Digest([1; 32]), [name].into());
+        let intent = Digest([1; 32]);
+        let lifts = [name].into();
         assert_commits(s, Write::Freeze(FreezeWrite::Lift { intent, lifts, certificate: vec![2], at: AT }));
         commit(s, vec![hot(EraseShare), hot(Erased)]).unwrap();
         let shares: Vec<_> = s.keys().unwrap().into_iter().map(|row| row.sealed_share).collect();

@@ -70,8 +70,8 @@ fn named(name: &str, source: &str, record: &[u8]) -> StateSyncWrite {
 
 #[test]
 fn new_machine_makes_binding_writes_only_after_enough_sync_sources_finish() {
-    let (usable, unit) =
-        (Write::Freeze(FreezeWrite::NotFrozen { key: key("hot") }), reserve(BUCKET, 9, voted(1, &[(0, 1)])));
+    let usable = Write::Freeze(FreezeWrite::NotFrozen { key: key("hot") });
+    let unit = reserve(BUCKET, 9, voted(1, &[(0, 1)]));
     let binding =
         [reserve_id(1), vote(1, b"yes"), abandon(1, b"never"), unit, in_hsm("jwt", b"a"), share("hot"), usable];
     for mut engine in engines() {
@@ -135,8 +135,8 @@ fn synced_request_ids_attempts_and_objections_are_permanent() {
 
 #[test]
 fn synced_reservations_conflict_like_local_ones_and_count_once() {
-    let (closed, later) =
-        (BucketId(Digest([2; 32])), VotedReservation { last_issued_at: NOW.plus(5), ..voted(1, &[(90, 95)]) });
+    let closed = BucketId(Digest([2; 32]));
+    let later = VotedReservation { last_issued_at: NOW.plus(5), ..voted(1, &[(90, 95)]) };
     let synced = [later.clone(), voted(1, &[(90, 95)]), voted(1, &[(0, 5)]), voted(2, &[(3, 6)])];
     for engine in engines() {
         let s = engine.store();

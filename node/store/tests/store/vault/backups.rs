@@ -34,7 +34,8 @@ fn in_bucket(n: u64) -> VaultWrite {
 }
 
 fn imported(n: u64) -> VaultWrite {
-    let (import, source) = (helpers::request(n), hash("file", 0));
+    let import = helpers::request(n);
+    let source = hash("file", 0);
     cursor(CursorWrite::Imported(ImportRow {
         domain: random(),
         import,
@@ -139,7 +140,9 @@ impl BackupDir {
 
 #[test]
 fn backup_restores_the_vault_exactly_with_no_stale_rows() {
-    let ((_dir, s), mut backup_dir, d) = (replay::store(), BackupDir::default(), random());
+    let (_dir, s) = replay::store();
+    let mut backup_dir = BackupDir::default();
+    let d = random();
     fill(&s);
     backup(&s, BackupWrite::Maintain(name()));
     assert!(!backup_dir.save(&s, vec![in_bucket(9_001), shred(&d, &[1, 2, 3])]), "older rows are not all taken in");
@@ -175,7 +178,9 @@ fn backup_restores_the_vault_exactly_with_no_stale_rows() {
 
 #[test]
 fn change_rewrites_one_page_and_deleted_data_is_purged_from_the_backup() {
-    let ((_dir, s), mut backup_dir, d) = (replay::store(), BackupDir::default(), random());
+    let (_dir, s) = replay::store();
+    let mut backup_dir = BackupDir::default();
+    let d = random();
     fill(&s);
     backup_dir.save_until_current(&s);
     let holds = |backup_dir: &BackupDir, n| {
@@ -196,7 +201,8 @@ fn change_rewrites_one_page_and_deleted_data_is_purged_from_the_backup() {
 
 #[test]
 fn pages_of_schema_24_keep_their_tokens() {
-    let ((_dir, path), mut backup_dir) = (database(), BackupDir::default());
+    let (_dir, path) = database();
+    let mut backup_dir = BackupDir::default();
     let s = SqliteStore::open(&path).unwrap();
     fill(&s);
     commit(&s, vec![in_bucket(9_001), imported(2)]).unwrap();

@@ -83,7 +83,8 @@ fn digests_of_ranges_match_at_a_follower_while_cards_change() {
     for batch in (0..3_000).collect::<Vec<_>>().chunks(500) {
         assert_commits(&s, put(&random(), batch.iter().map(|n| new_token(*n, *n)).collect()));
     }
-    let (mut comparison, mut ranges) = (s.comparison().unwrap(), 0);
+    let mut comparison = s.comparison().unwrap();
+    let mut ranges = 0;
     while comparison.publish_next().unwrap().is_some() {
         assert_commits(&s, shred(&random(), &[ranges]));
         ranges += 1;

@@ -162,7 +162,8 @@ fn rotation_pauses_resumes_and_blocks_a_second_rotation() {
     assert_commits(&s, set(RotationState::Paused));
     assert_conflicts(&s, add_data_key(3), VaultConflict::Rotating);
     let rotated = |n: u64| {
-        let (domain, after) = (random(), token(n));
+        let domain = random();
+        let after = token(n);
         cursor(CursorWrite::Rotated { domain, kind: RotationKind::DataKey, last_token: after, tokens: 1, at: AT })
     };
     assert_conflicts(&s, rotated(0), VaultConflict::Cursor);

@@ -176,7 +176,8 @@ fn expired_card_token_is_replaced_for_reuse_but_stays_stored() {
 fn concurrent_uses_are_all_counted() {
     let (_dir, s) = with_domains();
     assert_commits(&s, put(&random(), vec![NewToken { uses_left: Some(3), ..new_token(1, 1) }, new_token(2, 2)]));
-    let (used, refused) = (AtomicU32::new(0), AtomicU32::new(0));
+    let used = AtomicU32::new(0);
+    let refused = AtomicU32::new(0);
     std::thread::scope(|scope| {
         for _ in 0..12 {
             scope.spawn(|| match commit(&s, vec![use_at(&random(), 1, AT)]) {
@@ -296,7 +297,8 @@ fn swapped_rows_fail_to_decrypt() {
     let (dir, s) = file_with_domains();
     let cipher = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &[7; 32]).unwrap());
     let seal = |n: u64, pan: &[u8]| {
-        let (mut bytes, iv) = (pan.to_vec(), sealed(n, 1).iv);
+        let mut bytes = pan.to_vec();
+        let iv = sealed(n, 1).iv;
         let aad = Aad::from(row_aad(&random(), &token(n), DataKeyNumber(1)).0);
         cipher.seal_in_place_append_tag(Nonce::assume_unique_for_key(iv), aad, &mut bytes).unwrap();
         NewToken { sealed: Some(SealedCard { key: DataKeyNumber(1), iv, ciphertext: bytes }), ..new_token(n, n) }
@@ -316,7 +318,8 @@ fn swapped_rows_fail_to_decrypt() {
         "UPDATE token SET iv = CASE token WHEN ?1 THEN ?4 ELSE ?3 END, sealed = CASE token WHEN ?1 THEN ?6 ELSE ?5 END
                 WHERE token IN (?1, ?2)";
     let [one, two] = [1, 2].map(|n| row(&s, &random(), n).sealed.unwrap());
-    let (a, b) = (token(1), token(2));
+    let a = token(1);
+    let b = token(2);
     let swapped = raw.execute(swap, params![a.as_str(), b.as_str(), one.iv, two.iv, one.ciphertext, two.ciphertext]);
     assert_eq!(swapped.unwrap(), 2);
     assert_eq!((open(1), open(2)), (None, None));

@@ -78,7 +78,8 @@ impl Subject {
 }
 
 pub(super) fn add(cx: &Context<'_>, subject: Subject, value: Blob, position: Position, request: Option<RequestId>) {
-    let ((group, name), new) = (subject.place(), Claim { value, request, position });
+    let (group, name) = subject.place();
+    let new = Claim { value, request, position };
     let Some(first) = FIRST.get(&cx.db, &group, &name) else { return FIRST.set(&cx.db, &group, &name, &new) };
     let is_conflict = first.value.0 != new.value.0;
     let later = if cx.compare(position, first.position).is_lt() {

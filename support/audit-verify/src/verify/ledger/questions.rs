@@ -103,7 +103,8 @@ impl Questions {
 
     /// Reports the saved questions. The answered ones must have been removed.
     pub(in crate::verify) fn report(out: &mut Conclusion<'_, '_>) {
-        let (cx, logs) = (out.cx, out.walks.iter().map(|walk| Some(walk.id)));
+        let cx = out.cx;
+        let logs = out.walks.iter().map(|walk| Some(walk.id));
         for (_, (question, evidence)) in logs.chain([None]).flat_map(|log| OPEN.scan(&cx.db, log)) {
             report(out, question, evidence);
         }
@@ -159,7 +160,9 @@ fn has_signed(record: &HsmKeyRecord, completion: &Completion) -> bool {
 }
 
 fn report(out: &mut Conclusion<'_, '_>, question: Question, evidence: Evidence) {
-    let (cx, at, has_all_signers) = (out.cx, evidence.position, out.scope == LogCoverage::AllSigners);
+    let cx = out.cx;
+    let at = evidence.position;
+    let has_all_signers = out.scope == LogCoverage::AllSigners;
     // The home node's own log must contain an HSM key's record, so a missing one is a fault in every scope. Among
     // several, the choice must not depend on the order of the logs.
     let hsm_record = |key: &KeyName| HSM_KEY_RECORDS.items(&cx.db, key.clone()).min_by_key(HsmKeyRecord::to_bytes);

@@ -107,7 +107,8 @@ impl<'a> Tables<'a> {
                 cache.rows.entry(key.to_vec()).or_insert(row)
             }
         };
-        let (bytes_before, was_changed) = (row.bytes(), row.is_changed);
+        let bytes_before = row.bytes();
+        let was_changed = row.is_changed;
         let result = visit(row);
         cache.bytes = cache.bytes + row.bytes() - bytes_before;
         if row.is_changed && !was_changed {
@@ -168,7 +169,8 @@ fn find_field<'r>(row: &'r [u8], name: &[u8]) -> Option<(Range<usize>, &'r [u8])
     let mut rest = row.get(1..)?;
     loop {
         let start = row.len() - rest.len();
-        let (found, value) = (read_bytes(&mut rest)?, read_bytes(&mut rest)?);
+        let found = read_bytes(&mut rest)?;
+        let value = read_bytes(&mut rest)?;
         if found == name {
             return Some((start..row.len() - rest.len(), value));
         }

@@ -55,7 +55,8 @@ impl Walk<'_> {
     pub(super) fn check_vote_approvals(&mut self, body: &VoteBody) -> Result<(), Problem> {
         let request = body.request_id;
         self.check_not_rejected(&(body.tenant.clone(), request))?;
-        let (mut approved_by, mut counted) = (BTreeSet::new(), Vec::new());
+        let mut approved_by = BTreeSet::new();
+        let mut counted = Vec::new();
         for digest in &body.approvals {
             let logged =
                 APPROVALS.get(&self.cx.db, &(self.id, *digest), &()).ok_or(ApprovalProblem::NotInLog { request })?;
@@ -85,7 +86,8 @@ impl Walk<'_> {
 
     /// Checks a reveal of card numbers whose rule requires approval. A stream is decided once, when it is opened.
     pub(super) fn check_reveal_approvals(&mut self, reveal: &TokensUsed) -> Result<(), Problem> {
-        let (request, intent) = ((reveal.cause.tenant.clone(), reveal.cause.request_id), reveal.cause.intent_digest);
+        let request = (reveal.cause.tenant.clone(), reveal.cause.request_id);
+        let intent = reveal.cause.intent_digest;
         let Some(permit) = LAST_PERMITS.get(&self.cx.db, &request, &self.id) else { return Ok(()) };
         let (Some(rules), Some(signed)) = (self.cx.rules(&permit.bundle), self.intent(intent)) else {
             return Ok(());
@@ -121,7 +123,9 @@ impl Walk<'_> {
 
     fn check_approved_at(&mut self, request: &RequestKey, intent: Digest, time: UnixMillis) -> Result<(), Problem> {
         let Some(permit) = LAST_PERMITS.get(&self.cx.db, request, &self.id) else { return Ok(()) };
-        let (rule, bundle, at) = (permit.rule.clone(), permit.bundle, time.minus(DECISION_LOG_DELAY_MAX_MS));
+        let rule = permit.rule.clone();
+        let bundle = permit.bundle;
+        let at = time.minus(DECISION_LOG_DELAY_MAX_MS);
         let valid = self
             .approvals_of(intent)
             .filter(|logged| !is_expired(&logged.approval, at.max(logged.at)) && self.holds_under(logged, bundle));
@@ -154,13 +158,15 @@ impl Walk<'_> {
         }
         let mut approved_texts: BTreeSet<_> = counted.iter().map(|one| one.summary_digest).collect();
         approved_texts.retain(|text| suffice(&|one| one.summary_digest == *text));
-        let (request, is_signature) = (intent.request_id, intent.action == Action::Sign);
+        let request = intent.request_id;
+        let is_signature = intent.action == Action::Sign;
         if approved_texts.is_empty() {
             let rule = basis.rule.chars().take(RULE_SHOWN_MAX_CHARS).collect();
             return Err(ApprovalProblem::NotEnough { request, rule }.into());
         }
         let Basis { intent, bundle, .. } = basis;
-        let (position, approved_texts) = (self.next_position(), approved_texts.into_iter().collect());
+        let position = self.next_position();
+        let approved_texts = approved_texts.into_iter().collect();
         CARRIED.push(&self.cx.db, &(), &CarriedUse { position, request, is_signature, intent, bundle, approved_texts });
         Ok(())
     }
@@ -198,7 +204,8 @@ fn is_expired(approval: &Approval, at: UnixMillis) -> bool {
 /// Finds uses of carried approvals whose text differs from the one that a node logged under the deciding bundle. The
 /// audit does not decode requests, so it relies on those entries.
 pub(in crate::verify) fn report_changed_texts(out: &mut Conclusion<'_, '_>) {
-    let (cx, walks) = (out.cx, out.walks);
+    let cx = out.cx;
+    let walks = out.walks;
     for used in CARRIED.items(&cx.db, ()) {
         // The text of other requests includes the state of a key, which honest nodes learn at different times.
         let mut comparable = walks.iter().filter(|other| used.is_signature || other.id == used.position.log);

@@ -68,8 +68,10 @@ impl Walk<'_> {
     }
 
     fn record_approval(&self, approval: Approval, envelope: &Envelope) {
-        let (db, digest) = (&self.cx.db, content_digest(envelope));
-        let (key, whole) = ((self.id, digest), Digest::of(&encode(envelope)));
+        let db = &self.cx.db;
+        let digest = content_digest(envelope);
+        let key = (self.id, digest);
+        let whole = Digest::of(&encode(envelope));
         if !APPROVALS.has(db, &key, &()) {
             BY_INTENT.push(db, &(self.id, approval.intent_digest), &digest);
             APPROVALS.set(db, &key, &(), &LoggedApproval { approval, digest, at: self.state.time });
@@ -107,7 +109,8 @@ impl Walk<'_> {
     pub(super) fn check_approval(&mut self, envelope: &Envelope) -> Result<(), Problem> {
         let approval = Approval::read_unverified(envelope).map_err(ApprovalProblem::from)?;
         self.check_approver_signature(&approval, envelope)?;
-        let (approver, request) = (approval.approver.clone(), approval.request_id);
+        let approver = approval.approver.clone();
+        let request = approval.request_id;
         if self.intent(approval.intent_digest).is_none() {
             return Err(ApprovalProblem::WithoutIntent { approver, request }.into());
         }

@@ -22,7 +22,8 @@ impl Walk<'_> {
 
     /// A segment may be reported again after a crash or a restore, so no order is required.
     pub(super) fn check_archived(&self, Range { start, end }: Range<u64>, root: Digest) -> Result<(), Problem> {
-        let (length, db) = (end.saturating_sub(start), &self.cx.db);
+        let length = end.saturating_sub(start);
+        let db = &self.cx.db;
         if length >= BLOCK_ENTRIES && length.is_power_of_two() && start.is_multiple_of(length) && end <= self.size() {
             let mut tree = Frontier::new();
             let blocks = start / BLOCK_ENTRIES..end / BLOCK_ENTRIES;

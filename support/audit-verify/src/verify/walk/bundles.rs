@@ -221,7 +221,8 @@ impl Walk<'_> {
         ACTIVATED.set(&self.cx.db, &digest, &());
         let known = self.state.bundles.latest.into_iter().chain(self.cx.facts(&digest).map(|facts| facts.name));
         self.state.bundles.latest = known.max_by_key(|name| name.version);
-        let (before, active) = (self.state.bundles.version, self.state.bundles.active.replace(digest));
+        let before = self.state.bundles.version;
+        let active = self.state.bundles.active.replace(digest);
         self.state.bundles.version = version;
         PROPOSALS.scan(&self.cx.db, self.id).for_each(|(key, _)| PROPOSALS.remove(&self.cx.db, &key));
         let previous_roster = self.roster.clone();

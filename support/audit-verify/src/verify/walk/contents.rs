@@ -23,7 +23,8 @@ impl Walk<'_> {
     pub(super) fn add_content(&self, ContentId(id): ContentId, chunk: &[u8]) {
         let (length, hash) = HASHES.get(&self.cx.db, &(self.id, id)).unwrap_or_default();
         if length < CONTENT_MAX_BYTES {
-            let (length, hash) = (length + chunk.len(), hash.chain_update(chunk));
+            let length = length + chunk.len();
+            let hash = hash.chain_update(chunk);
             PREFIXES.set(&self.cx.db, &(self.id, id, length), &Digest(hash.clone().finalize().into()));
             HASHES.set(&self.cx.db, &(self.id, id), &(length, hash));
         }

@@ -30,7 +30,8 @@ codec!(
 impl Walk<'_> {
     /// Puts a freeze in force for a scope, or ends it.
     fn set_freeze(&self, name: &FreezeName, scope: Option<Scope>) {
-        let (db, key) = (&self.cx.db, (self.id, name.clone()));
+        let db = &self.cx.db;
+        let key = (self.id, name.clone());
         let before = SCOPES.get(db, &key);
         if let Some(before) = &before {
             SCOPES.remove(db, &key);

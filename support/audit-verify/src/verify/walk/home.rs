@@ -19,7 +19,8 @@ impl Walk<'_> {
         let (OpenedCertificate { voters, body }, roster) =
             self.open_certificate(certificate, opened, |roster| prepare::home_certificate(certificate, roster))?;
         let home = body.home().cloned().ok_or(BadCertificate::OtherKind)?;
-        let (request_id, ballot) = (body.request_id, Ballot::from(body));
+        let request_id = body.request_id;
+        let ballot = Ballot::from(body);
         for name in &voters {
             let voter = self.cx.id_in(&roster, name);
             self.add_vote(voter, name, &ballot);

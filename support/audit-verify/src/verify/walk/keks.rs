@@ -157,7 +157,8 @@ impl Walk<'_> {
             let version = self.kek_version(&kek, number);
             let version = version.ok_or_else(|| KekProblem::NoVersion { kek: kek.clone(), number })?;
             if version.state != KekState::Enabled {
-                let (request, state) = (cause.request_id, version.state.as_str());
+                let request = cause.request_id;
+                let state = version.state.as_str();
                 return Err(KekProblem::NotEnabled { request, kek, number, state }.into());
             }
         }

@@ -68,7 +68,8 @@ impl Walk<'_> {
     }
 
     fn record_retirement(&mut self, key: KeyName, state: RetirementState, request_id: RequestId) {
-        let (db, time) = (&self.cx.db, self.state.time);
+        let db = &self.cx.db;
+        let time = self.state.time;
         RETIREMENTS.set(db, &(self.id, key.clone()), &(state, request_id));
         RETIRED_AT.set(db, &key, &RETIRED_AT.get(db, &key).map_or(time, |known| known.min(time)));
         let line = RetirementLine { entry_index: self.size(), time, key, state, request_id };
@@ -89,7 +90,9 @@ impl Walk<'_> {
 
     /// Records that this node has released a partial signature, or has signed with its HSM.
     pub(super) fn record_own_signature(&self, key: &KeyName, request: RequestId) {
-        let (db, key, time) = (&self.cx.db, (self.id, key.clone()), self.state.time);
+        let db = &self.cx.db;
+        let key = (self.id, key.clone());
+        let time = self.state.time;
         OWN_SIGNATURES.push(db, &key, &OwnSignature { entry_index: self.size(), time, request });
         LAST_SIGNED.set(db, &key, &LAST_SIGNED.get(db, &key).map_or(time, |known| known.max(time)));
     }

@@ -44,7 +44,8 @@ impl Walk<'_> {
 
     pub(super) fn check_card_action(&mut self, action: CardActionTaken) -> Result<(), Problem> {
         let CardActionTaken { cause, domain, step } = action;
-        let (key, request) = ((cause.tenant.clone(), cause.request_id), cause.request_id);
+        let key = (cause.tenant.clone(), cause.request_id);
+        let request = cause.request_id;
         let started = STARTED.get(&self.cx.db, &key, &self.id);
         if !step.is_first() {
             // The outcome is logged even if the domain has been frozen meanwhile.
@@ -74,7 +75,8 @@ impl Walk<'_> {
         domain: &KeyName,
         matches_action: impl FnOnce(&Intent) -> bool,
     ) -> Result<(), Problem> {
-        let (request, domain) = (cause.request_id, domain.clone());
+        let request = cause.request_id;
+        let domain = domain.clone();
         match self.intent(cause.intent_digest) {
             Some(intent) if intent.key == domain && matches_action(&intent) => self.check_not_frozen(&domain, request),
             _ => Err(TokenProblem::IntentMismatch { request, domain }.into()),

@@ -57,7 +57,8 @@ impl Walk<'_> {
         self.state.counts.releases += 1;
         let (OpenedCertificate { voters, body }, roster) =
             self.open_certificate(certificate, opened, |roster| self.cx.preparer.certificate(certificate, roster))?;
-        let (ballot, request_id) = (Ballot::from(body), request.1);
+        let ballot = Ballot::from(body);
+        let request_id = request.1;
         if (&ballot.request, ballot.body.attempt) != (&request, attempt) {
             return Err(Problem::OtherCertificate { request: request_id, attempt });
         }

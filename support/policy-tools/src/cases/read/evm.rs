@@ -105,7 +105,8 @@ impl Reader<'_> {
             self.unknown(&row.function, "function", hint)
         })?;
         let input = function.encode(&row.args).ok_or_else(|| {
-            let (given, want) = (row.args.join(", "), "one string per function argument, matching its type");
+            let given = row.args.join(", ");
+            let want = "one string per function argument, matching its type";
             self.source.error(&row.function, Problem::Value { what: "list of arguments", given, want })
         })?;
         let chain = Spanned::new(row.contract.span(), chain.to_owned());
@@ -123,7 +124,8 @@ impl Reader<'_> {
     pub(super) fn transfer(&self, row: &TransferToml) -> Result<Facts, BundleError> {
         let chain = row.chain.get_ref();
         if network_in(self.bundle.edition(), chain).is_some() && self.bundle.edition() >= Edition::Two {
-            let (given, want) = (chain.clone(), "an EVM chain; a case for Bitcoin, Solana or Tron uses `spend`");
+            let given = chain.clone();
+            let want = "an EVM chain; a case for Bitcoin, Solana or Tron uses `spend`";
             return Err(self.source.error(&row.chain, Problem::Value { what: "chain for a transfer", given, want }));
         }
         let contracts = row.batch.iter().map(|one| self.batch_contract(one)).collect::<Result<Vec<_>, _>>()?;
@@ -172,7 +174,8 @@ impl Reader<'_> {
             }
             (None, true) => (self.lookup_asset(chain, &row.asset)?.0, AllowanceCap::Unlimited),
             (Some(_), true) | (None, false) => {
-                let (given, want) = (row.asset.get_ref().clone(), "either an `amount` or `unlimited = true`");
+                let given = row.asset.get_ref().clone();
+                let want = "either an `amount` or `unlimited = true`";
                 return Err(self.source.error(&row.asset, Problem::Value { what: "allowance", given, want }));
             }
         };
@@ -188,7 +191,8 @@ impl Reader<'_> {
             submit_by: row.deadline.as_ref().map(|at| self.seconds(at)).transpose()?,
             expires_at: row.expires.as_ref().map(|at| self.seconds(at)).transpose()?,
         };
-        let (chain, allowances) = (chain.clone(), vec![allowance]);
+        let chain = chain.clone();
+        let allowances = vec![allowance];
         Ok(match &row.domain {
             Some(name) => Facts::TypedData(TypedDataFacts {
                 chain,

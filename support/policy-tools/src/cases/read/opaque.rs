@@ -60,7 +60,8 @@ impl Reader<'_> {
 /// A transaction that calls the first of the contracts, which makes the payments of `inner`.
 pub(super) fn batch(contracts: Vec<BatchContract>, inner: TransactionFacts) -> OpaqueFacts {
     let to = contracts.first().map(|outermost| outermost.address.clone()).unwrap_or_default();
-    let (call, fee_max) = (OpaqueFacts::new(&inner.chain, to, "a batch that the case makes up"), inner.fee_max);
+    let call = OpaqueFacts::new(&inner.chain, to, "a batch that the case makes up");
+    let fee_max = inner.fee_max;
     let fits = inner.movements.len() <= BATCH_PAYMENTS_MAX;
     let calls = fits.then(|| vec![inner]).ok_or_else(|| format!("it has more than {BATCH_PAYMENTS_MAX} payments"));
     OpaqueFacts { batch: Some(Box::new(Batch { contracts, calls, fee_max })), fee_max, ..call }

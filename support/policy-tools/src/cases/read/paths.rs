@@ -7,7 +7,8 @@ use toml::Spanned;
 
 impl Reader<'_> {
     pub(super) fn path(&self, field: &'static str, given: &Spanned<String>) -> Result<DerivationPath, BundleError> {
-        let (given, want) = (self.since_three(field, given)?, "a path such as `m/0/7`, without hardened steps");
+        let given = self.since_three(field, given)?;
+        let want = "a path such as `m/0/7`, without hardened steps";
         self.source.value(given, "derivation path", want, |text| DerivationPath::parse(text).ok())
     }
 
@@ -28,7 +29,8 @@ impl Reader<'_> {
         to_path: Option<&Spanned<String>>,
     ) -> Result<(String, Option<DerivationPath>), BundleError> {
         if to.is_none() && to_path.is_none() {
-            let (given, want) = (place.get_ref().clone(), "it needs `to`, or `to_path` for the key's own address");
+            let given = place.get_ref().clone();
+            let want = "it needs `to`, or `to_path` for the key's own address";
             return Err(self.source.error(place, Problem::Value { what: "payment", given, want }));
         }
         Ok((self.optional_address(to)?, to_path.map(|path| self.path("to_path", path)).transpose()?))

@@ -33,7 +33,8 @@ impl Reader<'_> {
                 .map(|name| self.source.value(name, "node name", NAME_FORM, |s| NodeName::parse(s).ok()))
                 .collect()
         };
-        let (t, nodes) = (*row.t.get_ref(), names(&row.nodes)?);
+        let t = *row.t.get_ref();
+        let nodes = names(&row.nodes)?;
         let threshold = Threshold::new(t, u32::try_from(nodes.len()).unwrap_or(u32::MAX)).map_err(|_| {
             let given = format!("{t} of {}", nodes.len());
             self.source.error(

@@ -209,7 +209,8 @@ impl Reader<'_> {
         from: Option<DerivationPath>,
     ) -> Result<Delegation, BundleError> {
         if let Some(pay) = row.pay.first() {
-            let (given, want) = (pay.asset.get_ref().clone(), "a transaction with a `delegation` has no `pay`");
+            let given = pay.asset.get_ref().clone();
+            let want = "a transaction with a `delegation` has no `pay`";
             return Err(self.source.error(&pay.asset, Problem::Value { what: "payment", given, want }));
         }
         let (to, to_path) = self.payee(&given.method, given.to.as_ref(), Some(&given.to_path))?;

@@ -39,7 +39,9 @@ impl Reader<'_> {
             };
             let chain = self.source.value(chain, "chain", "a network such as `bitcoin` or `eip155:1`", read)?;
             // Rules do not see the address.
-            let (address, challenge, block) = (String::new(), challenge.clone(), block.clone());
+            let address = String::new();
+            let challenge = challenge.clone();
+            let block = block.clone();
             all.push(Facts::Reserves(ReservesFacts { chain, address, challenge, block }));
         }
         if let Some(Bip137Toml { bytes, text }) = row.sign_bip137 {

@@ -18,8 +18,8 @@ fn violations(
     schedule: impl Fn(&mut Cluster, &Genesis, &[Envelope; 2]),
 ) -> String {
     let genesis = limited(witnesses, 9);
-    let (mut cluster, requests) =
-        (with_malicious_node(&genesis, 1), [1, 2].map(|id| genesis.world.message_request(id, "nine byte")));
+    let mut cluster = with_malicious_node(&genesis, 1);
+    let requests = [1, 2].map(|id| genesis.world.message_request(id, "nine byte"));
     disabled.into_iter().for_each(|guard| cluster.switch_off(guard));
     schedule(&mut cluster, &genesis, &requests);
     cluster.verify(&genesis, &requests, |name| *name != n(1));
@@ -102,7 +102,8 @@ fn rollback_with_a_lost_node_and_a_malicious_node_breaks_three_nodes_but_not_fiv
 /// are cast here.
 fn certifies_removal(genesis: &Genesis, gone: u8, voters: &[u8]) -> bool {
     let active = &genesis.world.bundle;
-    let (cluster, bundle) = (&active.roster().cluster, BundleName { version: 2, digest: Digest([gone; 32]) });
+    let cluster = &active.roster().cluster;
+    let bundle = BundleName { version: 2, digest: Digest([gone; 32]) };
     let vote = BundleVote {
         cluster: cluster.clone(),
         previous: active.digest(),
@@ -111,8 +112,8 @@ fn certifies_removal(genesis: &Genesis, gone: u8, voters: &[u8]) -> bool {
         round: 0,
     };
     let cast = |voter: &u8| {
-        let (boot, identity_key) =
-            (UncertifiedBootKey::new(cluster.clone(), n(*voter), Incarnation(1), &[1; 32]), identity(&n(*voter)));
+        let boot = UncertifiedBootKey::new(cluster.clone(), n(*voter), Incarnation(1), &[1; 32]);
+        let identity_key = identity(&n(*voter));
         let signature = identity_key.sign(&boot.to_sign());
         let boot = boot.certify(identity_key.verifying_key().to_string(), signature);
         vote.sign(boot.key(), boot.cert())
@@ -123,7 +124,8 @@ fn certifies_removal(genesis: &Genesis, gone: u8, voters: &[u8]) -> bool {
 /// The malicious node votes with node 2 against node 3, and with node 3 against node 2. A witness votes only once.
 #[test]
 fn two_nodes_replace_each_other_unless_there_is_a_witness() {
-    let (three, four) = (limited(0, 9), limited(1, 9));
+    let three = limited(0, 9);
+    let four = limited(1, 9);
     assert!(certifies_removal(&three, 3, &[1, 2]) && certifies_removal(&three, 2, &[1, 3]));
     assert!(certifies_removal(&four, 3, &[1, 2, 4]));
     assert!(!certifies_removal(&four, 2, &[1, 3]) && !certifies_removal(&four, 2, &[1, 2, 3]));

@@ -21,8 +21,8 @@ use tally_sim::{Cluster, Faults, Genesis};
 /// A key record as sent in state sync, signed by the original machines of all its participants.
 fn certified(record: &KeyRecord) -> KeyEntry {
     let sign = |node: &NodeName| {
-        let (boot, identity_key) =
-            (UncertifiedBootKey::new(record.cluster.clone(), node.clone(), Incarnation(1), &[1; 32]), identity(node));
+        let boot = UncertifiedBootKey::new(record.cluster.clone(), node.clone(), Incarnation(1), &[1; 32]);
+        let identity_key = identity(node);
         let signature = identity_key.sign(&boot.to_sign());
         let boot = boot.certify(identity_key.verifying_key().to_string(), signature);
         record.sign(boot.key(), boot.cert())
@@ -88,8 +88,10 @@ fn malicious_sync_source_blocks_a_limit_for_at_most_one_window() {
 
 #[test]
 fn rejections_and_freezes_survive_replacements_and_a_forged_rejection_names_no_approver() {
-    let (world, mut cluster) = (&TWO_OF_THREE.world, Cluster::new(&TWO_OF_THREE, 1, Faults::NONE));
-    let (request, tenant) = (world.message_request_needing_approval(1, "pay"), Tenant::parse("acme").unwrap());
+    let world = &TWO_OF_THREE.world;
+    let mut cluster = Cluster::new(&TWO_OF_THREE, 1, Faults::NONE);
+    let request = world.message_request_needing_approval(1, "pay");
+    let tenant = Tenant::parse("acme").unwrap();
     assert_eq!(submit(&mut cluster, &[2], &request), Err(Reason::ApprovalsRequired));
     let rejection = world.sign_verdict(&TWO_OF_THREE.created.record, &request, ("bob", Verdict::Reject), "bob");
     cluster.submit_verdict(&n(2), &request, &rejection);
@@ -140,9 +142,11 @@ fn corrupted_sync_pages_cannot_undo_data_from_an_honest_source() {
     submit(&mut cluster, &[2, 1, 3], &requests[0]).unwrap();
     cluster.assign_machine(&n(3)).unwrap();
     activate(&mut cluster);
-    let (empty, rng) = (cluster.copy_disk(&n(3)), RefCell::new(StdRng::seed_from_u64(1)));
+    let empty = cluster.copy_disk(&n(3));
+    let rng = RefCell::new(StdRng::seed_from_u64(1));
     cluster.falsify_pages(&n(1), move |page| {
-        let (mut bytes, mut rng) = (page.encode_to_vec(), rng.borrow_mut());
+        let mut bytes = page.encode_to_vec();
+        let mut rng = rng.borrow_mut();
         let at = rng.random_range(0..bytes.len() + 200);
         bytes.get_mut(at).into_iter().for_each(|byte| *byte = rng.random());
         *page = Page::decode(bytes.as_slice()).unwrap_or_default();

@@ -20,8 +20,10 @@ fn message(id: u8, units: usize) -> Envelope {
 
 /// Returns whether all requests were signed. A client retries once after `CONTENTION`.
 fn signs_all(cluster: &mut Cluster, demand: Demand, seed: u64) -> bool {
-    let (names, mut ids) = (&WITNESSED.world.names, 1..);
-    let (mut envelopes, mut is_signed) = (Vec::new(), true);
+    let names = &WITNESSED.world.names;
+    let mut ids = 1..;
+    let mut envelopes = Vec::new();
+    let mut is_signed = true;
     for group in demand {
         let requests: Vec<_> =
             group.iter().zip(&mut ids).map(|((leader, units), id)| (&names[*leader], message(id, *units))).collect();
@@ -53,7 +55,8 @@ fn leaders_that_stay_in_their_partitions_use_the_whole_limit_without_a_session()
 #[test]
 fn leaders_that_need_other_partitions_use_the_whole_limit() {
     for demand in [OVERFLOW, LARGER_THAN_A_PARTITION] {
-        let (mut collisions, mut lost) = (0, Vec::new());
+        let mut collisions = 0;
+        let mut lost = Vec::new();
         for seed in seeds(16) {
             let mut cluster = with_full_pools(&WITNESSED, seed);
             if !signs_all(&mut cluster, demand, seed) {
@@ -99,7 +102,8 @@ fn leader_finds_the_last_budget_among_reservations_that_only_other_nodes_have() 
 
 #[test]
 fn leader_whose_clock_runs_ahead_reserves_nothing() {
-    let (mut cluster, leader) = (with_full_pools(&WITNESSED, 1), &WITNESSED.world.names[0]);
+    let mut cluster = with_full_pools(&WITNESSED, 1);
+    let leader = &WITNESSED.world.names[0];
     cluster.set_clock_ahead(leader, 6_000);
     assert_eq!(cluster.presignatures(leader).0, 2);
     assert_eq!(sign(&mut cluster, leader, &message(99, 5)).unwrap_err().reason, Reason::ClockSkew);

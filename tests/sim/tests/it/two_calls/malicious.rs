@@ -10,7 +10,8 @@ use tally_sim::{Behaviour, Cluster, Faults, Genesis, Part};
 /// The second node is malicious, and the first one makes its presignatures with it. The leader signs request 1
 /// correctly, and then request 2 with the attack. Returns the cluster, and whether request 2 was signed.
 fn attack(genesis: &Genesis, leader: usize, behaviour: Behaviour) -> (Cluster, bool) {
-    let (leader, malicious) = (&genesis.world.names[leader], &genesis.world.names[1]);
+    let leader = &genesis.world.names[leader];
+    let malicious = &genesis.world.names[1];
     let mut cluster = Cluster::new(genesis, 1, Faults::NONE);
     cluster.corrupt(malicious);
     cluster.presign();

@@ -39,14 +39,16 @@ fn reserved_units(cluster: &Cluster, genesis: &Genesis) -> usize {
 /// Sends a request to two or three leaders, and returns the units that it reserves. The seed's bits select the case.
 fn race(genesis: &Genesis, seed: u64) -> usize {
     let [has_pools, has_sole_leader, has_third_leader, is_staggered] = [1, 2, 4, 8].map(|bit| seed & bit != 0);
-    let (mut cluster, names) = (Cluster::new(genesis, seed, Faults::NONE), &genesis.world.names);
+    let mut cluster = Cluster::new(genesis, seed, Faults::NONE);
+    let names = &genesis.world.names;
     if has_pools {
         cluster.presign();
     }
     if has_sole_leader {
         sign(&mut cluster, &names[1], &message(genesis, 1)).unwrap();
     }
-    let (before, envelope) = (reserved_units(&cluster, genesis), message(genesis, 2));
+    let before = reserved_units(&cluster, genesis);
+    let envelope = message(genesis, 2);
     let mut calls = Vec::new();
     for leader in &names[..2 + usize::from(has_third_leader)] {
         calls.push(cluster.call_now(leader, &envelope));
@@ -76,7 +78,8 @@ fn request_at_several_leaders_can_count_more_often_under_edition_three() {
 
 #[test]
 fn only_a_sole_leader_saves_the_question() {
-    let (mut cluster, names) = (with_full_pools(&WITNESSED, 1), &WITNESSED.world.names);
+    let mut cluster = with_full_pools(&WITNESSED, 1);
+    let names = &WITNESSED.world.names;
     let steps = [(0, 0, 6), (0, 0, 4), (0, 1, 6), (0, 0, 6), (0, 0, 6), (10_000, 0, 6), (0, 0, 4)];
     for (id, (wait_ms, leader, hops)) in (1..).zip(steps) {
         cluster.skip_to(cluster.now().plus(wait_ms));

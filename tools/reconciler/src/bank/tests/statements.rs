@@ -84,7 +84,8 @@ fn statement_that_is_missing_within_a_day_is_located() {
 
 #[test]
 fn paginated_statement_counts_once_all_pages_are_imported() {
-    let (opening, closing) = (balance("OPBD", 2, 1000), balance("CLBD", 2, 700));
+    let opening = balance("OPBD", 2, 1000);
+    let closing = balance("CLBD", 2, 700);
     let interim = |amount| balance("ITBD", 2, amount);
     let with_interim = [opening.clone() + &interim(900), interim(900) + &interim(800), interim(800) + &closing];
     let repeated = [(); 3].map(|()| opening.clone() + &closing);
@@ -171,7 +172,8 @@ proptest! {
         let requests = files.each_ref().map(|(day, file)| simple.sign(*day, file));
         simple.import(&statement(1, 4, &history));
 
-        let (shuffled, mut rows) = (Bank::new(), [RequestRow(0); 4]);
+        let shuffled = Bank::new();
+        let mut rows = [RequestRow(0); 4];
         for step in steps {
             match files.get(step) {
                 Some((day, file)) => rows[step] = shuffled.sign(*day, file),

@@ -45,7 +45,8 @@ impl Reader<'_> {
 
     pub(super) fn denial(&mut self, digest: Digest) -> anyhow::Result<()> {
         let Some(LoggedIntent { intent, is_verified: true }) = tables::intent(self.db, digest)? else { return Ok(()) };
-        let (id, time) = (intent.request_id.to_string(), tables::millis(self.time()));
+        let id = intent.request_id.to_string();
+        let time = tables::millis(self.time());
         let row = params![intent.client.as_str(), id, intent.key.as_str(), time];
         tables::execute(self.db, "INSERT OR IGNORE INTO log_denials VALUES (?, ?, ?, ?)", row)
     }
@@ -94,7 +95,8 @@ impl Reader<'_> {
             return self.hsm_completion(digest, record, signatures);
         }
         // A thief with the key and one node could write this entry, so it explains nothing by itself.
-        let (node, index) = (self.machine.node(), self.index());
+        let node = self.machine.node();
+        let index = self.index();
         let detail = format!(
             "entry {index} of the log of {node} has a signature by key {key}, and no holder's log has a quorum \
              certificate for it"
@@ -142,7 +144,8 @@ impl Reader<'_> {
         record: &Record,
         is_signed: impl Fn(&Jobs) -> bool,
     ) -> anyhow::Result<()> {
-        let (id, time) = (intent.request_id, self.time());
+        let id = intent.request_id;
+        let time = self.time();
         if intent.tenant != *record.tenant() {
             return self.reject(format!("request {id} is from another tenant than the key"));
         }

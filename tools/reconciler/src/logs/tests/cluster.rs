@@ -88,7 +88,9 @@ pub(super) fn received_from(intent: &Intent, key: &SigningKey) -> EventBody {
 }
 
 pub(super) fn completed(intent: &Intent, key: &SigningKey, message: &[u8]) -> EventBody {
-    let (signature, public_key, to_sign) = (key.sign(message), public_key(key), message.to_vec());
+    let signature = key.sign(message);
+    let public_key = public_key(key);
+    let to_sign = message.to_vec();
     EventBody::Completed {
         tenant: intent.tenant.clone(),
         request_id: intent.request_id,
@@ -101,7 +103,8 @@ pub(super) fn completed(intent: &Intent, key: &SigningKey, message: &[u8]) -> Ev
 impl Node {
     pub(super) fn new(index: usize, seed: u8) -> Self {
         let name = NodeName::parse(&format!("node-{}", index + 1)).unwrap();
-        let (identity, boot_key) = (signing_key(seed), signing_key(100 + seed));
+        let identity = signing_key(seed);
+        let boot_key = signing_key(100 + seed);
         let cert = BootCert {
             cluster: cluster_id(),
             node: name.clone(),
@@ -125,14 +128,16 @@ impl Node {
 pub(super) fn pack(nodes: &[&Node], previous: Option<&Bundle>, extra: &str) -> SignedBundle {
     let mut roster = "cluster = \"test\"\nadmins_needed = 2\n".to_owned();
     for (node, port) in nodes.iter().zip(1..) {
-        let (name, identity) = (&node.name, node.identity.verifying_key());
+        let name = &node.name;
+        let identity = node.identity.verifying_key();
         let tls = Digest::of(identity.to_string().as_bytes());
         roster += &format!(
             "[[node]]\nname = '{name}'\nrole = 'signer'\naddress = '127.0.0.1:{port}'\nidentity = '{identity}'\n\
              tls_spki_sha256 = '{tls}'\n"
         );
     }
-    let (client, tls) = (signing_key(50).verifying_key(), Digest::of(b"client"));
+    let client = signing_key(50).verifying_key();
+    let tls = Digest::of(b"client");
     roster += &format!(
         "[[client]]\nid = 'payouts'\ntenant = 'acme'\nintent_key = '{client}'\ntls_spki_sha256 = ['{tls}']\ngroups = []\n"
     );
@@ -162,7 +167,8 @@ impl Cluster {
     pub(super) fn new() -> Self {
         let nodes = vec![Node::new(0, 1), Node::new(1, 2), Node::new(2, 3)];
         let first = pack(&nodes.iter().collect::<Vec<_>>(), None, "");
-        let (folder, bundle) = (tempfile::tempdir().unwrap(), load(&first));
+        let folder = tempfile::tempdir().unwrap();
+        let bundle = load(&first);
         let mut cluster = Self {
             db: state::in_memory(),
             nodes,
@@ -182,7 +188,8 @@ impl Cluster {
     }
 
     pub(super) fn start(&mut self, node: usize, pinned: &SignedBundle) {
-        let (boot_cert, bundle) = (self.nodes[node].boot_cert.clone(), pinned.digest());
+        let boot_cert = self.nodes[node].boot_cert.clone();
+        let bundle = pinned.digest();
         self.log(&[node], EventBody::Boot { boot_cert, bundle, version: "0.2.0".into(), machine: None });
         self.log(&[node], EventBody::Bundle(BundleEvent::Pinned { envelope: pinned.to_bytes() }));
     }
@@ -239,7 +246,9 @@ impl Cluster {
 
     /// A release whose certificate names `signers`, and has the votes of `voters`.
     pub(super) fn released(&self, intent: &Intent, signers: &[usize], voters: &[usize]) -> EventBody {
-        let (tenant, request_id, attempt) = (intent.tenant.clone(), intent.request_id, Attempt(1));
+        let tenant = intent.tenant.clone();
+        let request_id = intent.request_id;
+        let attempt = Attempt(1);
         let vote = VoteBody {
             tenant: tenant.clone(),
             request_id,
@@ -280,19 +289,22 @@ impl Cluster {
 
     /// Replaces a node's machine. The new one has the certificate of `hot` from state sync.
     pub(super) fn replace(&mut self, index: usize) -> SignedBundle {
-        let (new, peers) = (Node::new(index, 10 + u8::try_from(index).unwrap()), [(index + 1) % 3, (index + 2) % 3]);
+        let new = Node::new(index, 10 + u8::try_from(index).unwrap());
+        let peers = [(index + 1) % 3, (index + 2) % 3];
         let mut nodes: Vec<_> = self.nodes.iter().collect();
         nodes[index] = &new;
         let roster = self.bundle.roster();
         let history = roster.earlier.iter().map(|earlier| &earlier.roster).chain([roster]);
         let history: String = history.map(|roster| tally_policy_tools::earlier_entry(roster, &[])).collect();
         let next = pack(&nodes, Some(&self.bundle), &history);
-        let (node, size) = (new.name.clone(), self.nodes[index].log.len() as u64);
+        let node = new.name.clone();
+        let size = self.nodes[index].log.len() as u64;
         self.log(&peers, EventBody::Bundle(BundleEvent::MachineLeft { node, size, root: Digest([0; 32]) }));
         self.log(&peers, self.activated(&next, ALL));
         let is_key = |event: &Event| matches!(event.body, EventBody::KeyActive { .. });
         let key = self.nodes[index].log.iter().map(|entry| Event::from_entry(entry).unwrap()).find(is_key).unwrap();
-        (self.nodes[index], self.bundle) = (new, load(&next));
+        self.nodes[index] = new;
+        self.bundle = load(&next);
         self.start(index, &next);
         self.log(&[index], key.body);
         next

@@ -98,7 +98,8 @@ fn spawn_store_result(
     request: Request<v1::CompleteRequest>,
 ) -> Result<JoinHandle<Result<v1::CompleteResponse, Refusal>>, Status> {
     let from = leader(node, &request)?;
-    let (node, mut request) = (node.clone(), request.into_inner());
+    let node = node.clone();
+    let mut request = request.into_inner();
     node.fences.record_last_entry(&from, request.leaf.take().map(wire::signed_message_from_proto));
     let work = async move {
         // Let the response to `HandResult` go out first, because the leader's client is waiting for it.

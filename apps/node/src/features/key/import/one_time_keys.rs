@@ -94,10 +94,14 @@ pub async fn prepare(
     let bits = if ctx.config.mode == Mode::Development { KeyBits::Development } else { KeyBits::Production };
     let private = tokio::task::spawn_blocking(move || PrivateKey::generate(bits)).await;
     let private = private.ok().and_then(Result::ok).ok_or(Reason::Bug)?;
-    let (spki, expires_at) = (private.public().spki().to_vec(), now().plus(LIFETIME_MS));
+    let spki = private.public().spki().to_vec();
+    let expires_at = now().plus(LIFETIME_MS);
     let public = OneTimeKey::sign(target, ctx.name().clone(), spki, expires_at, ctx.boot.key(), ctx.boot.cert());
     let ImportTarget { tenant, name: key, .. } = &public.target;
-    let (id, scheme, purpose, threshold) = (public.id(), spec.scheme, spec.purpose, spec.threshold.t());
+    let id = public.id();
+    let scheme = spec.scheme;
+    let purpose = spec.purpose;
+    let threshold = spec.threshold.t();
     tracing::info!(%key, %tenant, %scheme, %purpose, threshold, %client, %id, "generated a one-time key for an import");
     keys.pairs.lock().push(Arc::new(KeyPair { public: public.clone(), private }));
     Ok(public)
@@ -105,6 +109,7 @@ pub async fn prepare(
 
 /// Erases the keys that have expired, and those whose name now belongs to an active key.
 pub fn erase_finished(ctx: &KeyContext) {
-    let (at, is_active) = (now(), |name: &KeyName| ctx.keys.get(name).is_some_and(|key| key.state == KeyState::Active));
+    let at = now();
+    let is_active = |name: &KeyName| ctx.keys.get(name).is_some_and(|key| key.state == KeyState::Active);
     ctx.one_time_keys.pairs.lock().retain(|pair| at < pair.public.expires_at && !is_active(&pair.public.target.name));
 }

@@ -95,7 +95,8 @@ mod tests {
 
     #[test]
     fn mutually_exclusive_requests_are_charged_once_at_the_largest_amount() {
-        let (mut windows, at) = (Windows::default(), UnixMillis(1_795_298_460_000));
+        let mut windows = Windows::default();
+        let at = UnixMillis(1_795_298_460_000);
         for amount in [60, 90, 10] {
             assert_eq!(windows.usage(&[charge(1, amount)], &claimant(1), at)[0].available_at, None);
             windows.charge(&[charge(1, amount)], &claimant(1), at);
@@ -108,7 +109,8 @@ mod tests {
         let mut windows = Windows::default();
         let start = UnixMillis(1_795_298_460_000);
         for (n, amount) in [(0, 60), (1, 39)] {
-            let (at, claimant) = (start.plus(n * 1_000), claimant(u8::try_from(n).unwrap()));
+            let at = start.plus(n * 1_000);
+            let claimant = claimant(u8::try_from(n).unwrap());
             assert_eq!(windows.usage(&[charge(1, amount)], &claimant, at)[0].available_at, None);
             windows.charge(&[charge(1, amount)], &claimant, at);
         }
@@ -125,7 +127,8 @@ mod tests {
 
     #[test]
     fn charge_on_two_limit_buckets_needs_budget_in_both() {
-        let (mut windows, at) = (Windows::default(), UnixMillis(1_795_298_460_000));
+        let mut windows = Windows::default();
+        let at = UnixMillis(1_795_298_460_000);
         windows.charge(&[charge(1, 100)], &claimant(1), at);
         let usage = windows.usage(&[charge(1, 1), charge(2, 1)], &claimant(2), at);
         assert_eq!((usage[0].available_at.is_some(), usage[1].available_at), (true, None));

@@ -31,7 +31,8 @@ impl SessionExit for AbortedSession {
     }
 
     fn retry_ban_write(&mut self, ban: BanRow) {
-        let (ctx, check_marker) = (self.ctx.clone(), self.check_marker.take());
+        let ctx = self.ctx.clone();
+        let check_marker = self.check_marker.take();
         crate::lifecycle::spawn("ban write", async move {
             bans::write_until_stored(Arc::clone(&ctx), ban, check_marker.as_ref().map(CheckMarker::id)).await;
             check_marker.into_iter().for_each(CheckMarker::set_removed);
@@ -40,8 +41,11 @@ impl SessionExit for AbortedSession {
 
     fn send_abort(&self, to: &NodeName) {
         let Some(bytes) = self.abort_message.clone() else { return };
-        let (ctx, key, to) = (self.ctx.clone(), self.key.clone(), to.clone());
-        let (session, from) = (self.session_handle.session_id, self.my_index);
+        let ctx = self.ctx.clone();
+        let key = self.key.clone();
+        let to = to.clone();
+        let session = self.session_handle.session_id;
+        let from = self.my_index;
         tokio::spawn(async move { deliver(&ctx, &key, &to, session, from, bytes).await });
     }
 }

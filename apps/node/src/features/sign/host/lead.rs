@@ -83,7 +83,8 @@ impl LeaderHost for NodeHost {
     }
 
     async fn log_budget_found(&self, permit: &Permit, origin: &IntentSender) -> Result<(), Refusal> {
-        let (ctx, verified) = (&self.ctx, permit.subject().verified());
+        let ctx = &self.ctx;
+        let verified = permit.subject().verified();
         let usage = || limits::usage::current(ctx, &permit.claimant(), permit.charges());
         decisions::log_budget_available(ctx, verified, origin, permit.rule(), || self.summary(permit), usage).await
     }
@@ -197,7 +198,8 @@ impl LeaderHost for NodeHost {
     }
 
     async fn request_vote(&self, voter: NodeName, permit: &Permit, body: &[u8]) -> Result<VoteOutcome, Refusal> {
-        let (ctx, envelope) = (self.ctx.pipeline.clone(), permit.subject().verified().envelope());
+        let ctx = self.ctx.pipeline.clone();
+        let envelope = permit.subject().verified().envelope();
         let request = limits::vote_request(&ctx, envelope, permit.approvals(), body.to_vec());
         // The task outlives a leader that has enough votes, and records whether this voter is reachable.
         let call = tokio::spawn(async move { limits::request_vote(&ctx, &voter, request).await }.in_current_span());
@@ -224,7 +226,9 @@ impl LeaderHost for NodeHost {
     }
 
     fn send(&self, to: &NodeName, key: &KeyName, session: SessionKey, from: PartyIndex, bytes: Vec<u8>) {
-        let (ctx, key, to) = (self.ctx.clone(), key.clone(), to.clone());
+        let ctx = self.ctx.clone();
+        let key = key.clone();
+        let to = to.clone();
         tokio::spawn(async move { deliver(&ctx, &key, &to, session, from.get(), bytes).await });
     }
 

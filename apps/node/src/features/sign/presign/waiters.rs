@@ -93,7 +93,8 @@ mod tests {
 
     #[test]
     fn as_many_requests_wait_as_the_refill_serves_and_all_wake_at_its_end() {
-        let (waiters, hot) = (RefillWaiters::new(2), key("hot"));
+        let waiters = RefillWaiters::new(2);
+        let hot = key("hot");
         assert!(waiters.admit(&hot, BUSY).is_none(), "no refill is running");
         let refill = waiters.begin(&hot, 4);
         assert!(waiters.admit(&key("cold"), BUSY).is_none());
@@ -109,7 +110,8 @@ mod tests {
 
     #[test]
     fn no_request_waits_while_a_session_would_be_faster() {
-        let (waiters, hot) = (RefillWaiters::new(4), key("hot"));
+        let waiters = RefillWaiters::new(4);
+        let hot = key("hot");
         let _refill = waiters.begin(&hot, 24);
         let waits = |requests, sessions| waiters.admit(&hot, Activity { requests, sessions }).is_some();
         assert!(waits(16, 7));

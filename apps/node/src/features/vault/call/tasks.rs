@@ -71,7 +71,8 @@ impl Worker<'_> {
 
     /// Reveals a card number, or part of it. The same intent reveals it again, is logged again, and counts as one use.
     pub async fn reveal(&self, row: TokenRow, form: Form) -> Result<CardReply, Refusal> {
-        let (token, has_use_limit) = (row.token.clone(), row.uses_left.is_some());
+        let token = row.token.clone();
+        let has_use_limit = row.uses_left.is_some();
         if has_use_limit {
             hsm_backup::check_backup_dir(&self.ctx.hsm_backup)?;
         }

@@ -127,7 +127,8 @@ impl Index {
             self.starts_by_size.entry(size_class(*range)).or_default().insert((range.from(), slot), range.to());
         }
         self.by_last_issued.insert((voted.last_issued_at, slot));
-        let (claimant, new_sort_key) = (voted.claimant.clone(), sort_key(&voted));
+        let claimant = voted.claimant.clone();
+        let new_sort_key = sort_key(&voted);
         self.reservations.insert(slot, voted);
         let mut slots = self.claimants.remove(&claimant.exclusion_key).unwrap_or_default();
         let position = slots

@@ -104,7 +104,8 @@ impl Walk<'_> {
         vote: &BundleVote,
         proof: &[SignedMessage],
     ) -> Result<(), BundleProblem> {
-        let (bundle, kind) = (vote.bundle, VoteKind::Repeatable);
+        let bundle = vote.bundle;
+        let kind = VoteKind::Repeatable;
         if by != self.machine.node {
             return Err(BundleProblem::ForeignVote { voter: by });
         }
