@@ -87,7 +87,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} has not finished state sync and cannot vote"
-          description: "The cluster may not survive another node failure. `tally node status` shows which peers the node is waiting for. See `docs/operate/state-sync.md`."
+          description: "The cluster may not survive another node failure. `tally node status` shows which peers the node is waiting for. See `docs/operate/nodes.md`."
       - alert: TallyBan
         expr: tally_bans > 0
         labels: { severity: page }

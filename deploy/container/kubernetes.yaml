@@ -1,5 +1,5 @@
 # Runs one node. Each node needs its own operator and infrastructure: `replicas: 3` would defeat threshold security.
-# docs/operate/containers.md lists what to change here, and the objects that you create yourself.
+# docs/operate/packages.md lists what to change here, and the objects that you create yourself.
 apiVersion: v1
 kind: Service
 metadata: { name: node-1 }

@@ -1,5 +1,5 @@
 //! State sync: a new machine votes only after it has copied the used request IDs, limit reservations, key names and
-//! freezes of enough remaining nodes, its sync sources (`docs/operate/state-sync.md`). Each quorum certificate is known
+//! freezes of enough remaining nodes, its sync sources (`docs/operate/nodes.md`). Each quorum certificate is known
 //! to at least one honest source, so the machine never votes against one.
 //!
 //! ```text

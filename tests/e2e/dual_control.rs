@@ -1,5 +1,5 @@
 //! Administration under dual control, on three signers and a witness. Every node that takes part verifies the approvals
-//! itself. The last part follows docs/runbooks/hostile-approver.md.
+//! itself. The last part follows docs/runbooks/freezes.md.
 
 use crate::freezes::{freeze, unfreeze_intent, wait_for_freezes};
 use crate::harness::admins::{self, ALICE, CAROL, DAY_MS, TestBundle};

@@ -1,4 +1,4 @@
-//! Follows docs/operate/ecdsa-engine.md: a cluster of the last release is upgraded node by node, and then switches to
+//! Follows docs/operate/upgrades.md: a cluster of the last release is upgraded node by node, and then switches to
 //! the native ECDSA engine, while clients keep signing.
 
 use crate::backups::rebuild::{grant, serve};

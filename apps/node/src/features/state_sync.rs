@@ -129,7 +129,7 @@ async fn report_too_few_sources(ctx: Arc<StateSyncContext>) {
                 left,
                 needed,
                 "too few sync sources are left: this machine cannot finish state sync, and must be replaced \
-                 (docs/operate/state-sync.md)"
+                 (docs/operate/nodes.md)"
             );
         }
         tokio::time::sleep(RETRY_PAUSE).await;

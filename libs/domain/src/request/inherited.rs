@@ -1,5 +1,5 @@
 //! Constraints that a new machine inherits for requests from before it joined, merged from all sync sources
-//! (`docs/operate/state-sync.md`). Constraints only forbid, so a malicious sync source cannot make the machine vote for
+//! (`docs/operate/nodes.md`). Constraints only forbid, so a malicious sync source cannot make the machine vote for
 //! anything.
 
 use crate::base::digest::Digest;

@@ -36,7 +36,7 @@ fn old_edition(edition: Edition) -> Option<Finding> {
     let message = format!("bundle edition {edition} has known defects ({})", defects.join("; "));
     let remedy = format!(
         "update every node, then activate a bundle with `edition = {}`; see docs/concepts/policy.md#editions, and \
-         docs/runbooks/split-votes.md if votes have split",
+         docs/operate/upgrades.md if votes have split",
         Edition::NEWEST
     );
     Some(Finding::warning(FindingKind::OldEdition, "bundle", message, remedy))
@@ -46,7 +46,7 @@ fn legacy_engine(engine: EcdsaEngine) -> Option<Finding> {
     let message = "the legacy ECDSA engine has known defects (a malicious peer's guesses at a stored secret add up \
         until the key is refreshed; repeated crashes while signing can block a key)";
     let remedy = "activate a bundle with `ecdsa_engine = \"native\"`, then refresh each ECDSA key; see \
-        docs/operate/ecdsa-engine.md";
+        docs/operate/upgrades.md";
     (engine == EcdsaEngine::Legacy).then(|| Finding::warning(FindingKind::LegacyEngine, "bundle", message, remedy))
 }
 

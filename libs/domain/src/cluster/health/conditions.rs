@@ -91,7 +91,7 @@ pub fn state_sync(node: &NodeName, needed: u32, sources: usize, unfinished: &[&s
         format!("it is waiting for state sync from {}", unfinished.join(", "))
     };
     let message = format!("{node} is a new machine and does not vote yet: {cause}");
-    Finding::critical(FindingKind::StateSync, node.as_str(), message, "see docs/operate/state-sync.md")
+    Finding::critical(FindingKind::StateSync, node.as_str(), message, "see docs/operate/nodes.md")
 }
 
 /// Reports a failed HSM, given whether the node's primary and its standby, if any, work.

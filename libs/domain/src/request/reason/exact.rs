@@ -38,7 +38,7 @@ impl ExactReason {
         code: "ARCHIVE_UNAVAILABLE",
         category: Reason::Storage,
         sentence: "The node cannot read the archived part of its audit log. Retry later or at another node, and ask \
-                   the node's operator to check the archive; see docs/operate/archive-reads.md.",
+                   the node's operator to check the archive; see docs/operate/archive.md.",
     };
 
     /// The node knows the request, but its log has no signature for it. The metadata has `detail`.
