@@ -8,6 +8,7 @@
 //! the new epoch. A *holder* is a node with a share. A *dealer* is an old holder that splits its share among the new
 //! ones.
 
+pub mod abandoned;
 pub mod plan;
 pub mod session;
 pub mod switch;

@@ -61,19 +61,16 @@ async fn pending_key_is_activated_although_a_holder_has_lost_it() {
 /// The restored holder has the record of an earlier attempt, so it has replaced nothing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pending_key_is_activated_although_a_restored_holder_has_an_earlier_attempt() {
-    let import = |faults| Episode { faults, ..only(1, Operation::Import("imported", tally_domain::Scheme::Ed25519)) };
-    let kill = |node| Fault::Kill { node, after_ms: 0 };
-    let episodes = vec![
-        import(vec![Fault::KillAt { node: 2, failpoint: "share.after" }, kill(0), kill(1)]),
-        only(1, Operation::WrapKey),
-        import(vec![Fault::KillAt { node: 0, failpoint: "complete.before" }]),
-        only(1, Operation::WrapKey),
-    ];
-    run(Start::Newest, Some(Loss { kind: LossKind::Disk, node: 2, copied_before: 1, episode: 3 }), episodes).await;
+    restore_between_two_imports(Some(0)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn restored_share_of_an_abandoned_import_is_reported_missing_and_repaired_on_a_new_store() {
+async fn restored_share_of_an_abandoned_import_is_repaired() {
+    restore_between_two_imports(None).await;
+}
+
+/// Runs without traffic, whose writes would reach the failpoints first.
+async fn restore_between_two_imports(misses_certificate: Option<usize>) {
     let history =
         History { seed: 0, nodes: 3, start: Start::Newest, has_presignatures: false, loss: None, episodes: vec![] };
     let mut site = Site::start(&history, &programs::path("tallyd")).await;
@@ -83,29 +80,25 @@ async fn restored_share_of_an_abandoned_import_is_reported_missing_and_repaired_
     let abandoned = tokio::spawn(import(&site));
     pause.wait_reached().await;
     abandoned.abort();
+    let abandoned_at = std::time::Instant::now();
     losses::copy_disk(&mut site, 2);
     (0..2).for_each(|node| site.kill(node));
     drop(pause);
     site.end_faults().await;
     crate::harness::states::wait_all_connected(&site.cluster).await;
+    let tolerance = std::time::Duration::from_millis(tally_domain::time::CLOCK_TOLERANCE_MS);
+    wait_until("the clocks tell the attempts apart", async || abandoned_at.elapsed() > tolerance).await;
+    let pause = misses_certificate.map(|node| (node, site.cluster.pause_at(node, "complete.before")));
     import(&site).await;
+    if let Some((node, pause)) = pause {
+        pause.wait_reached().await;
+        site.kill(node);
+    }
 
     let loss = Loss { kind: LossKind::Disk, node: 2, copied_before: 0, episode: 0 };
     losses::begin(&mut site, loss).finish(&mut site).await.unwrap();
-    wait_until("a peer reports the missing share", async || {
-        let groups = site.cluster.at(0).node().await.unwrap().key_signers;
-        let mut holders = groups.iter().flat_map(|group| &group.signers);
-        holders.any(|holder| holder.share == Some(tally_domain::share::ShareState::Missing))
-    })
-    .await;
-
-    let recovery = losses::begin(&mut site, loss);
-    let data = site.cluster.nodes[2].dir.join("data");
-    std::fs::remove_dir_all(&data).unwrap();
-    std::fs::create_dir(&data).unwrap();
-    site.operator_runs(2, "--new-store");
-    recovery.finish(&mut site).await.unwrap();
     checker::check(&mut site).await.unwrap();
+    site.cluster.at(2).key(&crate::harness::requests::key("imported")).await.unwrap();
 }
 
 /// A repeated import may have another chain code.

@@ -4,6 +4,7 @@
 //!
 //! A key is pending on a node that has stored its share but does not have the quorum certificate yet.
 
+mod abandoned;
 pub mod encode;
 pub mod hsm;
 pub mod import;
@@ -373,6 +374,11 @@ pub async fn sync_key(ctx: &Arc<KeyContext>, name: &KeyName) {
             }
             Err(refusal) => {
                 tracing::warn!(key = %name, peer = %peer, reason = refusal.reason.as_str(), pending = row.record.len(), "the peer's quorum certificate does not match the pending key");
+                match abandoned::replace(ctx, name).await {
+                    Ok(Some(_)) => return,
+                    Ok(None) => {}
+                    Err(refusal) => tracing::warn!(key = %name, %refusal, "cannot replace the pending key"),
+                }
             }
         }
     }

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use tally_domain::key::{KeyRecord, KeyState};
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::{Digest, KeyName, NodeName, Reason, Refusal, UnixMillis};
-use tally_ports::hsm::SealingKeyId;
+use tally_ports::hsm::{HsmError, SealingKeyId};
 use tally_proto::v1;
 
 /// The entry of `KEY_NOT_ACTIVE`'s metadata that has the digest of the pending record.
@@ -146,12 +146,20 @@ pub async fn after_session(ctx: &KeyContext, name: &KeyName, before: Option<KeyR
     if state == KeyState::Pending && !current.imported && before.as_ref() != Some(&current) {
         ctx.never_retried.lock().insert(name.clone());
     }
-    // Only an import replaces another request's share. That share belongs to a key that holds funds, and copies of
-    // the database may still contain it.
-    if let Some(replaced) = before.filter(|before| before.request_id != current.request_id)
-        && let Err(error) =
-            ctx.hsm.destroy_sealing_key(SealingKeyId::derive(name, replaced.epoch, &replaced.request_id)).await
-    {
-        tracing::warn!(key = %name, %error, "cannot destroy the HSM key of an abandoned import's share");
+    if let Some(before) = before {
+        erase_replaced(ctx, &before, &current).await;
+    }
+}
+
+/// Destroys the sealing key of a pending share that another request has replaced. The share of an abandoned
+/// import belongs to a key that holds funds, and copies of the database may still contain it.
+pub async fn erase_replaced(ctx: &KeyContext, replaced: &KeyRecord, current: &KeyRecord) {
+    if replaced.request_id == current.request_id {
+        return;
+    }
+    let name = &replaced.name;
+    match ctx.hsm.destroy_sealing_key(SealingKeyId::derive(name, replaced.epoch, &replaced.request_id)).await {
+        Ok(()) | Err(HsmError::KeyNotFound { .. }) => {}
+        Err(error) => tracing::warn!(key = %name, %error, "cannot destroy the HSM key of an abandoned import's share"),
     }
 }
