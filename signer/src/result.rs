@@ -159,7 +159,8 @@ impl SignResult {
             result.format = BIP137_FORMAT.into();
         }
         if let Some(kind) = wallet {
-            (result.format, result.source) = (kind.spec().name.into(), Some(ContentSource::from_intent(intent)));
+            result.format = kind.spec().name.into();
+            result.source = Some(ContentSource::from_intent(intent));
             result.transaction_id = result.assemble(&intent.content)?.transaction_id;
         }
         Ok(result)

@@ -28,11 +28,13 @@ pub enum ErrorMode {
 
 /// Compiles every such program of the workspace.
 pub fn run(root: &Path, errors: ErrorMode) -> anyhow::Result<()> {
-    let (programs, externs) = (programs(root)?, externs(root)?);
+    let programs = programs(root)?;
+    let externs = externs(root)?;
     ensure!(!programs.is_empty(), "no crate has programs in {FOLDER}");
     let mut mismatches = Vec::new();
     for program in &programs {
-        let (actual_errors, file) = (compile(root, program, &externs)?, root.join(program).with_extension("stderr"));
+        let actual_errors = compile(root, program, &externs)?;
+        let file = root.join(program).with_extension("stderr");
         if errors == ErrorMode::Record {
             fs::write(&file, actual_errors).with_context(|| format!("cannot write {}", file.display()))?;
         } else if actual_errors
@@ -89,7 +91,8 @@ fn compile(root: &Path, program: &Path, externs: &[OsString]) -> anyhow::Result<
     let output = rustc.arg(out.path()).args(externs).arg(program).current_dir(root).output();
     let output = output.context("cannot start rustc")?;
     ensure!(!output.status.success(), "{} compiles, and must not", program.display());
-    let (printed, prefix) = (String::from_utf8_lossy(&output.stderr), format!("{}:", program.display()));
+    let printed = String::from_utf8_lossy(&output.stderr);
+    let prefix = format!("{}:", program.display());
     let errors: String = printed.split_inclusive('\n').filter_map(|line| line.strip_prefix(&prefix)).collect();
     ensure!(!errors.is_empty(), "rustc failed, but not because of {}:\n{printed}", program.display());
     Ok(errors)

@@ -67,7 +67,8 @@ impl Report {
                 })
                 .await?;
                 file.write_all(&part.found).with_context(write_error)?;
-                (page, complete_since) = (part.next, complete_since.max(part.complete_since));
+                page = part.next;
+                complete_since = complete_since.max(part.complete_since);
             }
             warn_if_incomplete(out, Some(period.start), complete_since);
         } else {

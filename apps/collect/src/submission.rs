@@ -68,7 +68,8 @@ impl Submission {
             return Err(Failure::Request("the nonce must be 32 random hexadecimal digits"));
         }
         let pan = || Pan::parse(number.0.as_bytes()).map_err(|_| Failure::Number);
-        let (pan, copy) = (pan()?, pan()?);
+        let copy = pan()?;
+        let pan = pan()?;
         let expiry =
             CardExpiry::parse(&expiry).ok().filter(|expiry| !has_passed(*expiry, now)).ok_or(Failure::Expiry)?;
         // An empty name would remove the stored one.

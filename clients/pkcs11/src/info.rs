@@ -20,7 +20,8 @@ fn padded<const N: usize>(text: &str) -> [u8; N] {
 }
 
 fn version() -> CK_VERSION {
-    let [major, minor] = [env!("CARGO_PKG_VERSION_MAJOR"), env!("CARGO_PKG_VERSION_MINOR")];
+    let major = env!("CARGO_PKG_VERSION_MAJOR");
+    let minor = env!("CARGO_PKG_VERSION_MINOR");
     CK_VERSION { major: major.parse().unwrap_or_default(), minor: minor.parse().unwrap_or_default() }
 }
 

@@ -54,7 +54,8 @@ impl Client {
     /// ```
     /// # async fn example(client: tally_client::Client, intent: tally_client::SignedIntent)
     /// # -> Result<(), Box<dyn std::error::Error>> {
-    /// let (mut stream, mut message) = (client.export_cards(&intent).await?, Vec::new());
+    /// let mut stream = client.export_cards(&intent).await?;
+    /// let mut message = Vec::new();
     /// loop {
     ///     let part = stream.next().await?;
     ///     message.extend(part.ciphertext);

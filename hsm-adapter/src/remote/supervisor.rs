@@ -208,7 +208,8 @@ fn watch(link: &Arc<Link>, process_state: &ProcessState) -> StopReason {
         }
         // The node itself was stopped for a while, so a late answer is not the fault of the module's process.
         if last_poll.elapsed() > LIVENESS_INTERVAL {
-            (probe, next_probe_at) = (None, Instant::now() + LIVENESS_INTERVAL);
+            probe = None;
+            next_probe_at = Instant::now() + LIVENESS_INTERVAL;
         }
         last_poll = Instant::now();
         link.expire(Instant::now());
@@ -220,7 +221,8 @@ fn watch(link: &Arc<Link>, process_state: &ProcessState) -> StopReason {
                 probe = Some(link.call("a liveness probe", LIVENESS_TIMEOUT, &Request::Liveness))
             }
             Some(Poll::Ready(Ok(Liveness { stuck: false, .. }))) => {
-                (probe, next_probe_at) = (None, Instant::now() + LIVENESS_INTERVAL);
+                probe = None;
+                next_probe_at = Instant::now() + LIVENESS_INTERVAL;
             }
             Some(Poll::Ready(Ok(Liveness { stuck: true, .. }))) => {
                 return StopReason::Unresponsive("its calls into the PKCS#11 module are hung");

@@ -29,7 +29,8 @@ pub async fn resolve(address: &str) -> Result<Vec<SocketAddr>> {
     if let Ok(literal) = address.parse() {
         return Ok(vec![literal]);
     }
-    let (host, address) = (HOSTS.lock().entry(address.into()).or_default().clone(), address.to_owned());
+    let host = HOSTS.lock().entry(address.into()).or_default().clone();
+    let address = address.to_owned();
     host.resolve(move || address.to_socket_addrs().map(Iterator::collect)).await
 }
 

@@ -65,7 +65,8 @@ fn assert_refuse_each_other<M: Machine>(sessions: [(ByParty<M>, Vec<Packet>); 2]
 fn nodes_with_different_engines_never_share_a_session() {
     let keys = [legacy_key(), switched_key()];
     let threshold = Threshold::new(2, 2).unwrap();
-    let (keys, native) = (keys.each_ref(), &keys[1]);
+    let native = &keys[1];
+    let keys = keys.each_ref();
     native.pair(&BOTH);
     assert_refuse_each_other(keys.map(|key| key.start_batch(Batch::new(&BOTH, 1, 1))));
     assert_refuse_each_other(keys.map(|key| key.start_batch(Batch::for_pool(&BOTH, 1, 1))));

@@ -124,7 +124,8 @@ fn public_shares_must_lie_on_one_polynomial_of_degree_exactly_t_minus_one() {
 #[test]
 fn holder_accepts_only_its_own_share_and_dealer_only_a_valid_key() {
     for scheme in SCHEMES {
-        let (dealt, again) = (dealt(scheme, (2, 3), &SECRET, 1), dealt(scheme, (2, 3), &SECRET, 2));
+        let again = dealt(scheme, (2, 3), &SECRET, 2);
+        let dealt = dealt(scheme, (2, 3), &SECRET, 1);
         let params = params(scheme, (2, 3), &dealt);
         let check = |node: &str, scalar| DealtShare::new(&params, &node.parse().unwrap(), scalar).err();
         assert_eq!(check("node-1", &dealt.shares[0]), None);

@@ -79,8 +79,10 @@ pub fn open(path: &Path, options: &Options) -> Result<StoreParts, StoreError> {
         let reader = connect(&path).map_err(with_path)?;
         reader.pragma_update(None, "query_only", true).map_err(sqlite_error).map(|()| reader)
     };
-    let (reader, backup_reader, outbox, checkpoint_connection) =
-        (reader()?, reader()?, reader()?, connect(&path).map_err(with_path)?);
+    let backup_reader = reader()?;
+    let outbox = reader()?;
+    let reader = reader()?;
+    let checkpoint_connection = connect(&path).map_err(with_path)?;
     configure_durability(&checkpoint_connection).map_err(with_path)?;
     let file = File::open(&path).map_err(|e| io_error(&path, &e))?;
     let checkpointer = WalCheckpointer::new(&mut writer, checkpoint_connection, file).map_err(with_path)?;

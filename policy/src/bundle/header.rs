@@ -77,7 +77,8 @@ pub(super) fn files_digest(files: &Files) -> Digest {
     let version = BundleSettings::of(files).map(|settings| settings.version_span).unwrap_or_default();
     let hash = files.iter().fold(TaggedHash::new("tally/bundle-files/v1"), |hash, (path, content)| {
         let skipped = if path == BUNDLE { version.clone() } else { 0..0 };
-        let [before, after] = [content.get(..skipped.start), content.get(skipped.end..)];
+        let before = content.get(..skipped.start);
+        let after = content.get(skipped.end..);
         hash.field(path.as_bytes()).field(before.unwrap_or(content)).field(after.unwrap_or_default())
     });
     hash.finish()

@@ -60,7 +60,9 @@ fn side_effects_name_consolidations_the_fee_and_the_accounts_nonce() {
     let bundle = permissive();
     let key = KeyName::parse("hot").unwrap();
     let effects = |from: &str, to| side_effects(&bundle, &key, &DerivationPath::parse(from).unwrap(), &ether(from, to));
-    let [sweep, payment, other_payment] = [effects("m/0/7", "m"), effects("m", ""), effects("m", "m/0/7")];
+    let sweep = effects("m/0/7", "m");
+    let payment = effects("m", "");
+    let other_payment = effects("m", "m/0/7");
     assert_eq!([&sweep, &payment, &other_payment].map(|one| one.consolidations.len()), [1, 0, 0]);
     assert_eq!(payment.fee.unwrap().amount.unwrap(), "0.001");
     assert_eq!(payment.exclusion, other_payment.exclusion);

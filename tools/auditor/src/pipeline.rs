@@ -88,7 +88,8 @@ pub(crate) fn feed(
         if unsaved >= interval {
             verifier.save()?;
             commit()?;
-            (unsaved, interval) = (0, SAVE_MAX_BYTES.min(2 * unsaved));
+            interval = SAVE_MAX_BYTES.min(2 * unsaved);
+            unsaved = 0;
         }
         observer.advance(batch.file_bytes);
         Ok(())

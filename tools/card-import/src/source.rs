@@ -147,7 +147,9 @@ impl Blocks {
             ));
         }
         self.hashes.push(digest);
-        (self.unread, self.is_last, self.offset) = (0..length, length < BLOCK_BYTES, self.offset + length as u64);
+        self.unread = 0..length;
+        self.is_last = length < BLOCK_BYTES;
+        self.offset = self.offset + length as u64;
         self.position.store(self.offset, Ordering::Relaxed);
         Ok(true)
     }

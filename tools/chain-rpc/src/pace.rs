@@ -156,7 +156,9 @@ impl Attempts<'_> {
     /// Records that a call has its final answer. The remaining calls get the full number of retries.
     pub(crate) fn progress(&mut self) {
         *self.pace.outage.lock() = None;
-        (self.is_probe, self.started, self.retries) = (false, self.pace.clock.now(), 0);
+        self.is_probe = false;
+        self.started = self.pace.clock.now();
+        self.retries = 0;
     }
 
     /// Waits for the next attempt, or returns the failure if there will be none.

@@ -136,7 +136,8 @@ fn days_from_now(days: u32) -> UnixMillis {
 
 fn with_validity(mut params: CertificateParams, not_after: UnixMillis) -> anyhow::Result<CertificateParams> {
     let date = |time: UnixMillis| rcgen::date_time_ymd(1970, 1, 1) + Duration::from_millis(time.0);
-    (params.not_before, params.not_after) = (date(now().minus(BACKDATED_MS)), date(not_after));
+    params.not_before = date(now().minus(BACKDATED_MS));
+    params.not_after = date(not_after);
     // `rcgen` would derive the serial number from the key, but a renewal needs a unique one (RFC 5280, 4.1.2.2).
     let mut serial = vec![0; 16];
     getrandom::fill(&mut serial).context("cannot get random bytes from the operating system")?;

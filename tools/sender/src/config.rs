@@ -66,7 +66,8 @@ impl Config {
         let parsed = Self::parse(&input::text(path)?);
         let mut config = parsed.map_err(|error| UsageError(format!("{}: {error:#}", path.display())))?;
         let folder = path.parent().unwrap_or(Path::new(""));
-        (config.profile, config.state) = (folder.join(&config.profile), folder.join(&config.state));
+        config.profile = folder.join(&config.profile);
+        config.state = folder.join(&config.state);
         config.rpc.iter_mut().for_each(|endpoint| endpoint.resolve(folder));
         Ok(config)
     }

@@ -164,7 +164,8 @@ impl Export {
             self.cards += 1;
             line(row, record).write(|bytes| self.encryptor.write(bytes)).map_err(encryption_failed)?;
         }
-        (self.position, self.left_out) = (page.next, self.left_out.saturating_add(page.left_out));
+        self.position = page.next;
+        self.left_out = self.left_out.saturating_add(page.left_out);
         let ciphertext = self.encryptor.take_ciphertext();
         self.hash.update(&ciphertext);
         let cards = self.cards;

@@ -164,7 +164,8 @@ impl Metrics {
         if metric.name == names::STAGE_SECONDS.name {
             let total = self.stages.get(labels).unwrap_or_else(|| self.stages.insert(labels, Arc::default()));
             let mut total = total.lock();
-            (total.count, total.time) = (total.count.saturating_add(1), total.time.saturating_add(time));
+            total.count = total.count.saturating_add(1);
+            total.time = total.time.saturating_add(time);
         }
     }
 

@@ -31,7 +31,8 @@ impl StageTimer {
         if stage != self.stage {
             self.end();
             self.span = stage_span(&self.request, self.session, stage);
-            (self.stage, self.started_at) = (stage, Instant::now());
+            self.stage = stage;
+            self.started_at = Instant::now();
             self.metrics.adjust(&ROUNDS, &[self.session, stage], 1.0);
         }
     }

@@ -99,7 +99,8 @@ fn union(mut ranges: Vec<(Interval, UnixMillis)>) -> Vec<(Interval, UnixMillis)>
             && range.from() <= last.to()
             && let Some(longer) = Interval::new(last.from(), last.to().max(range.to()))
         {
-            (*last, *last_free_at) = (longer, free_at.min(*last_free_at));
+            *last = longer;
+            *last_free_at = free_at.min(*last_free_at);
         } else {
             merged.push((range, free_at));
         }

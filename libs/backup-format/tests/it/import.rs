@@ -69,7 +69,8 @@ fn share_decrypts_only_for_its_node_and_its_public_data() {
 
 #[test]
 fn every_one_time_key_must_be_confirmed_by_its_id() {
-    let (request, ids) = (request(), ids(&request()));
+    let ids = ids(&request());
+    let request = request();
     let confirm = |ids: &[&str]| request.confirm(&ids.iter().map(|id| id.to_string()).collect::<Vec<_>>()).err();
     let (start, rest) = ids[1].split_at(16);
     let typed = format!(" {}-{} ", start.to_uppercase(), rest.split_at(16).0);

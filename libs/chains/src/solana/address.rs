@@ -95,8 +95,8 @@ pub(crate) fn child(wallet: &Wallet, path: &DerivationPath) -> Option<Key> {
         let mac = Hmac::<Sha512>::new_from_slice(&chain_code?).ok()?.chain_update(key).chain_update(step.to_be_bytes());
         let output: [u8; 64] = mac.finalize().into_bytes().into();
         let tweak = EdwardsPoint::mul_base(&Scalar::from_bytes_mod_order(*output.first_chunk()?));
-        (key, chain_code) =
-            ((CompressedEdwardsY(key).decompress()? + tweak).compress().0, output.last_chunk().copied());
+        key = (CompressedEdwardsY(key).decompress()? + tweak).compress().0;
+        chain_code = output.last_chunk().copied();
     }
     Some(key)
 }

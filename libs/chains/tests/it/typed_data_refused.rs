@@ -96,7 +96,8 @@ fn number_is_accepted_only_if_exact_as_a_double() {
     ] {
         let quoted = format!("\"{number}\"");
         assert_eq!(read("uint256", number).unwrap(), read("uint256", &quoted).unwrap(), "{number}");
-        let (number, quoted) = (format!("-{number}"), format!("\"-{number}\""));
+        let quoted = format!("\"-{number}\"");
+        let number = format!("-{number}");
         assert_eq!(read("int256", &number).unwrap(), read("int256", &quoted).unwrap(), "{number}");
     }
     for number in ["9007199254740993", "1797923475663000000", "18446744073709551615", "100000000000000000001", "-0"] {

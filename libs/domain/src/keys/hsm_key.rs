@@ -136,7 +136,8 @@ impl HsmKeyRecord {
         };
         match &self.material {
             Material::Signing(public_key) => {
-                (body.scheme, body.public_key) = (public_key.scheme().number(), public_key.key().to_spki());
+                body.scheme = public_key.scheme().number();
+                body.public_key = public_key.key().to_spki();
             }
             Material::Kek { id, check_value } => {
                 body.kek_id = id.0.to_vec();

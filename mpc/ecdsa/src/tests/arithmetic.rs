@@ -84,7 +84,8 @@ fn every_single_bit_is_transposed() {
     for (i, j) in (0..BASE_OTS).flat_map(|i| (0..BASE_OTS).map(move |j| (i, j))) {
         let mut matrix = [0; BASE_OTS];
         let mut expected = [0; BASE_OTS];
-        (matrix[i], expected[j]) = (1 << j, 1 << i);
+        matrix[i] = 1 << j;
+        expected[j] = 1 << i;
         transpose(&mut matrix);
         assert_eq!(matrix, expected, "bit {j} of block {i}");
     }

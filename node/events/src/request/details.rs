@@ -124,6 +124,8 @@ impl RequestDetails {
             _ if is_consolidation => (RequestKind::Payment, "consolidate"),
             _ => (RequestKind::Payment, "sign"),
         };
-        (self.kind, self.operation, self.chain) = (kind, operation.into(), facts.chain().into());
+        self.kind = kind;
+        self.operation = operation.into();
+        self.chain = facts.chain().into();
     }
 }

@@ -88,7 +88,8 @@ pub fn mark_destroyed(c: &Connection, key: KeyToDestroy) -> Result<(), StoreErro
 
 pub fn pending_destruction(c: &Connection) -> Result<Vec<KeyToDestroy>, StoreError> {
     all(c, "SELECT kind, object FROM doomed_key ORDER BY since, object", [], |row| {
-        let (kind, object): (u8, [u8; 16]) = (column(row, 0)?, column(row, 1)?);
+        let kind: u8 = column(row, 0)?;
+        let object: [u8; 16] = column(row, 1)?;
         match kind {
             INDEX => Ok(KeyToDestroy::Index(IndexKeyId(object))),
             kind => Ok(KeyToDestroy::Kek(DomainKek { object: KekId(object), kind: kind_from_number(kind)? })),

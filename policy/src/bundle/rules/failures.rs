@@ -130,7 +130,8 @@ fn bounds(expression: &Value) -> Option<Bounds> {
             operand(0).and_then(|duration| Bounds::of(&[0, duration.min, duration.max]))
         }
         ("if-then-else", _) => {
-            let [then, otherwise] = [operand(1)?, operand(2)?];
+            let then = operand(1)?;
+            let otherwise = operand(2)?;
             Bounds::of(&[then.min, then.max, otherwise.min, otherwise.max])
         }
         ("datetime", _) => Bounds::of(&[-DATETIME_MAX, DATETIME_MAX]),

@@ -46,7 +46,8 @@ pub(super) fn print(
     verbose: bool,
     ending: CommandOutput,
 ) -> io::Result<()> {
-    let (mut out, (text, members)) = (io::BufWriter::new(io::stdout().lock()), ending.into_text_and_json());
+    let mut out = io::BufWriter::new(io::stdout().lock());
+    let (text, members) = ending.into_text_and_json();
     if printer.is_json() {
         write_json(&mut out, verified, records, &members)?;
         writeln!(out)?;

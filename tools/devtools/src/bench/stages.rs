@@ -43,7 +43,8 @@ impl Stages {
     pub fn since(mut self, before: &Self) -> Self {
         for (stage, (count, time)) in &mut self.0 {
             if let Some((earlier_count, earlier_time)) = before.0.get(stage) {
-                (*count, *time) = (count.saturating_sub(*earlier_count), time.saturating_sub(*earlier_time));
+                *count = count.saturating_sub(*earlier_count);
+                *time = time.saturating_sub(*earlier_time);
             }
         }
         self.0.retain(|_, (count, _)| *count > 0);

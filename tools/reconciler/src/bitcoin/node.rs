@@ -141,7 +141,8 @@ impl Node {
 
     /// Takes the endpoint out of this pass.
     pub(super) fn fail(&mut self, error: &anyhow::Error) {
-        (self.head, self.fault) = (None, Some(format!("{error:#}")));
+        self.head = None;
+        self.fault = Some(format!("{error:#}"));
     }
 
     pub(super) fn read_head(&mut self, network: ExactNetwork, max_age: Duration) {

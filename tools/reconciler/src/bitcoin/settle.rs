@@ -141,7 +141,8 @@ impl BitcoinChain {
                 let Some(missing) = &missing else { continue };
                 for coin in request.coins().filter(|coin| missing.contains(coin)) {
                     if !self.is_expected(db, coin)? {
-                        (next, settlement) = (Progress::Gone, Some(not_covered()));
+                        next = Progress::Gone;
+                        settlement = Some(not_covered());
                     }
                 }
             }

@@ -136,7 +136,8 @@ fn reserved_ranges(state: &BucketLedger, window_ms: u64, now: UnixMillis) -> Vec
             && range.from() <= last.to()
             && let Some(joined) = Interval::new(last.from(), last.to().max(range.to()))
         {
-            (*last, *at) = (joined, free.min(*at));
+            *last = joined;
+            *at = free.min(*at);
         } else {
             merged.push((range, free));
         }

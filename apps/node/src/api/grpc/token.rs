@@ -133,7 +133,8 @@ fn add_domain_details(out: &mut v1::TokenDomain, loaded: &LoadedDomain) {
         Reversibility::Reversible { mode: Mode::Hybrid, uses } => ("hybrid", uses),
         Reversibility::OneWay => ("one-way", None),
     };
-    (out.mode, out.uses) = (mode.into(), uses.map_or(0, std::num::NonZeroU32::get));
+    out.mode = mode.into();
+    out.uses = uses.map_or(0, std::num::NonZeroU32::get);
     out.life_s = spec.life_s.map_or(0, std::num::NonZeroU32::get);
     out.brands = spec.brands.iter().map(|brand| brand.as_str().into()).collect();
     let key = |key: &str, version, state: &str, created_at: tally_domain::UnixMillis| v1::DomainKey {

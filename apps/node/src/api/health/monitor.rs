@@ -53,7 +53,8 @@ async fn scan_limits(node: &Arc<Node>) {
         let time = now();
         if scanned != Some(state) || time < last_time || scanned_at.elapsed() >= LIMIT_SCAN_INTERVAL {
             let is_done = off_runtime(node, |node| node.health.scan_limits(&node.bundle()).is_ok()).await;
-            (scanned, scanned_at) = (is_done.then_some(state), Instant::now());
+            scanned = is_done.then_some(state);
+            scanned_at = Instant::now();
         }
         last_time = time;
         sleep(TICK).await;

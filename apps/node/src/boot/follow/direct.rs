@@ -89,7 +89,9 @@ pub async fn serve(listener: TcpListener, parts: FollowerParts, poller: JournalP
     let replica = parts.replica.clone();
     let service_poller = poller.clone();
     let service = tower::service_fn(move |call: Request<Body>| {
-        let (view, replica, poller) = (view.borrow().clone(), replica.clone(), service_poller.clone());
+        let view = view.borrow().clone();
+        let replica = replica.clone();
+        let poller = service_poller.clone();
         async move {
             let response = tokio::time::timeout(
                 deadline::from_headers(call.headers()),
@@ -117,8 +119,9 @@ pub async fn serve(listener: TcpListener, parts: FollowerParts, poller: JournalP
     let mut owner = poller.owner();
     let mut last_fault = None;
     loop {
-        let (current_owner, previous, parts) =
-            (owner.borrow_and_update().clone(), views.borrow().clone(), parts.clone());
+        let current_owner = owner.borrow_and_update().clone();
+        let previous = views.borrow().clone();
+        let parts = parts.clone();
         let refreshed = match current_owner {
             Some((term, listeners)) => {
                 tokio::task::spawn_blocking(move || refresh_snapshot(&parts, term, &listeners.grpc, previous))

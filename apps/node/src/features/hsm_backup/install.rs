@@ -35,8 +35,8 @@ pub(super) async fn install(
             .context("the backup file contains a copy that matches none of its live keys")?;
         let carrier_key = decryptor.decrypt(&copy.carrier)?;
         if recovery_key.id() != decryptor.id() {
-            (copy.recovery_key, copy.carrier) =
-                (recovery_key.id().0.to_vec(), recovery_key.encrypt(carrier_key.expose())?);
+            copy.carrier = recovery_key.encrypt(carrier_key.expose())?;
+            copy.recovery_key = recovery_key.id().0.to_vec();
         }
         standby_copies.extend(install_in_hsms(ctx, key, *live, carrier_key, copy).await?);
     }

@@ -145,7 +145,8 @@ pub async fn switch(ctx: &Arc<SharesContext>, certified: CertifiedEpoch) -> Resu
     let ctx = ctx.clone();
     // Run in a separate task, so that a cancelled caller cannot leave the in-memory state behind the disk.
     let work = tokio::spawn(async move {
-        let (_switching, record) = (ctx.epochs.switch_lock.lock().await, certified.record());
+        let _switching = ctx.epochs.switch_lock.lock().await;
+        let record = certified.record();
         let Some(batch) = certified.batch(&*ctx.store, &ctx.boot, now())? else { return Ok(()) };
         commit(&ctx, batch).await?;
         ctx.past_epochs.invalidate(&record.name);

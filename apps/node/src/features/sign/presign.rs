@@ -82,7 +82,8 @@ async fn fill(ctx: &SignContext, host: &NodeHost) {
         let mut is_behind = false;
         for (key, count) in shortfalls {
             if Instant::now() >= reorder_at {
-                (peers, reorder_at) = (ctx.peers.by_reachability(), Instant::now() + PEER_ORDER_LIFETIME);
+                peers = ctx.peers.by_reachability();
+                reorder_at = Instant::now() + PEER_ORDER_LIFETIME;
             }
             let generated = refill(ctx, host, &key, count, peers.clone(), &mut backoffs).await;
             is_behind |= generated.is_some_and(|generated| generated < count);

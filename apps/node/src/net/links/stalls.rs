@@ -44,7 +44,8 @@ impl Peers {
     {
         let mut tasks = FuturesUnordered::new();
         for peer in &peers {
-            let (peer, task) = (peer.clone(), tokio::spawn(send(peer.clone())));
+            let task = tokio::spawn(send(peer.clone()));
+            let peer = peer.clone();
             tasks.push(async move { (peer, task.await) });
         }
         loop {

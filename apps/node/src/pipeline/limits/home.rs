@@ -351,7 +351,8 @@ fn admitted(
 
 fn admit_signature(ctx: &Pipeline, verified: &VerifiedIntent) -> Result<(HomeWork, String), Refusal> {
     let entry = ctx.hsm_keys.get(&verified.intent().key).ok_or(Reason::KeyNotFound)?;
-    let (key, freezes) = ((&*entry.record, entry.state()), ctx.freezes.ledger());
+    let key = (&*entry.record, entry.state());
+    let freezes = ctx.freezes.ledger();
     let permit = admit_hsm_sign(verified.clone(), key, &entry.record.home, &freezes, &ctx.bundle(), now())?;
     let summary = permit.summary(&ctx.bundle());
     Ok((permit.into_work(), summary))
@@ -363,7 +364,8 @@ fn admit_wrapping(
     home_facts: Option<v1::ToldByHome>,
 ) -> Result<(HomeWork, String), Refusal> {
     let entry = ctx.hsm_keys.get(&verified.intent().key).ok_or(Reason::KeyNotFound)?;
-    let (key, freezes) = ((&*entry.record, entry.state()), ctx.freezes.ledger());
+    let key = (&*entry.record, entry.state());
+    let freezes = ctx.freezes.ledger();
     let work = admit_wrap_as_voter(verified, key, &freezes, home_facts_from_proto(home_facts)?, &ctx.bundle(), now())?;
     Ok((work, describe(verified.intent()).unwrap_or_default()))
 }

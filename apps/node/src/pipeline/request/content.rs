@@ -177,7 +177,8 @@ async fn append_to_log(ctx: &Arc<Pipeline>, id: ContentId, content: Vec<u8>) -> 
 /// Fetches content into the audit log. The fetch continues if the peer's call ends first, so that over a slow link the
 /// peer's retry finds the content here.
 async fn fetch(ctx: &Arc<Pipeline>, peer: NodeName, content_ref: ContentRef, id: ContentId) -> Result<(), Refusal> {
-    let (ctx, guard) = (ctx.clone(), ctx.contents.fetch_lock(&peer).await);
+    let guard = ctx.contents.fetch_lock(&peer).await;
+    let ctx = ctx.clone();
     if is_stored(&ctx, id)? {
         return Ok(());
     }
