@@ -1,5 +1,6 @@
 //! Checks the project's rules that the compiler cannot check.
 
+mod bindings;
 mod cycles;
 mod documents;
 mod folders;
@@ -8,7 +9,6 @@ mod layers;
 mod lexer;
 mod purity;
 mod sdk;
-mod size;
 mod specification;
 mod statements;
 mod surface;
@@ -20,7 +20,6 @@ use std::path::{Path, PathBuf};
 
 use anyhow::bail;
 
-use size::Sizes;
 use tree::Tree;
 
 /// A violation of a rule.
@@ -42,17 +41,8 @@ impl fmt::Display for Finding {
     }
 }
 
-/// The result of checking the workspace.
-#[derive(Debug)]
-pub struct Report {
-    /// Broken rules, in the order of the tree.
-    pub findings: Vec<Finding>,
-    /// One line that lists the files and functions above their recommended size, but within the limit.
-    pub summary: String,
-}
-
-/// Checks the whole workspace below `root`.
-pub fn inspect(root: &Path) -> anyhow::Result<Report> {
+/// Checks the whole workspace below `root`, and returns the broken rules.
+pub fn inspect(root: &Path) -> anyhow::Result<Vec<Finding>> {
     let tree = Tree::read(root)?;
     let mut findings = layers::check(&tree.members);
     findings.extend(cycles::check(&tree.files));
@@ -62,7 +52,6 @@ pub fn inspect(root: &Path) -> anyhow::Result<Report> {
     findings.extend(surface::check(root, &tree)?);
     let requirements = documents::requirements(root);
     let released = sdk::released(root);
-    let mut sizes = Sizes::default();
     for file in &tree.files {
         findings.extend(purity::check(file));
         findings.extend(folders::check(file));
@@ -70,20 +59,19 @@ pub fn inspect(root: &Path) -> anyhow::Result<Report> {
         findings.extend(habits::check(file));
         findings.extend(documents::check_ids(&requirements, file));
         findings.extend(sdk::check(&released, file));
-        findings.extend(sizes.check(file));
+        findings.extend(bindings::check(file));
     }
-    Ok(Report { findings, summary: sizes.summary() })
+    Ok(findings)
 }
 
-/// Prints the report; fails if a rule is broken.
+/// Prints the findings; fails if a rule is broken.
 pub fn run(root: &Path) -> anyhow::Result<()> {
-    let report = inspect(root)?;
-    println!("tidy: {}", report.summary);
-    for finding in &report.findings {
+    let findings = inspect(root)?;
+    for finding in &findings {
         println!("{finding}");
     }
-    if !report.findings.is_empty() {
-        bail!("tidy: {} broken rules", report.findings.len());
+    if !findings.is_empty() {
+        bail!("tidy: {} broken rules", findings.len());
     }
     Ok(())
 }

@@ -1,11 +1,10 @@
 //! Each rule of `cargo xtask tidy` against a small tree that breaks it and one that does not.
 #![allow(clippy::unwrap_used, clippy::panic, clippy::string_slice, missing_docs, reason = "tests fail loudly")]
 
-use std::fmt::Write as _;
 use std::fs;
 
 use tempfile::TempDir;
-use xtask::tidy::{Report, inspect};
+use xtask::tidy::{Finding, inspect};
 
 const DOCS: &str = "//! Does: nothing. Does not: anything.\n";
 
@@ -13,13 +12,13 @@ const DOCS: &str = "//! Does: nothing. Does not: anything.\n";
 struct Fixture(TempDir);
 
 impl Fixture {
-    /// One crate for each name, with `dependencies` as the rest of the manifest.
+    /// One crate for each folder, with `dependencies` as the rest of the manifest.
     fn new(crates: &[(&str, &str)]) -> Self {
         let fixture = Self(tempfile::tempdir().unwrap());
         let members: Vec<String> = crates.iter().map(|(name, _)| format!("{name:?}")).collect();
         fixture.file("Cargo.toml", &format!("[workspace]\nresolver = \"3\"\nmembers = [{}]\n", members.join(", ")));
         for (name, rest) in crates {
-            let package = if *name == "xtask" { "xtask".to_owned() } else { format!("tally-{name}") };
+            let package = format!("tally-{}", name.rsplit('/').next().unwrap());
             let manifest = format!("[package]\nname = \"{package}\"\nedition = \"2024\"\n\n{rest}");
             fixture.file(&format!("{name}/Cargo.toml"), &manifest);
             fixture.file(&format!("{name}/src/lib.rs"), DOCS);
@@ -33,14 +32,14 @@ impl Fixture {
         fs::write(path, text).unwrap();
     }
 
-    fn report(&self) -> Report {
+    fn findings(&self) -> Vec<Finding> {
         inspect(self.0.path()).unwrap()
     }
 
     /// `path:line: [rule]` of each finding.
     fn locations(&self) -> Vec<String> {
         let location = |finding: String| finding[..=finding.find(']').unwrap()].to_owned();
-        self.report().findings.iter().map(|f| location(f.to_string())).collect()
+        self.findings().iter().map(|f| location(f.to_string())).collect()
     }
 }
 
@@ -56,14 +55,23 @@ fn dependency(name: &str, dependencies: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_listed_dependency_is_allowed_and_its_reverse_is_not() {
-    let good = Fixture::new(&[("policy", "[dependencies]\ntally-domain = { path = \"../domain\" }\n"), ("domain", "")]);
-    assert!(good.locations().is_empty());
-    let bad = Fixture::new(&[
-        ("domain", "[dependencies]\nserde = \"1\"\ntally-policy = { path = \"../policy\" }\n"),
-        ("policy", ""),
-    ]);
-    assert_eq!(bad.locations(), ["domain/Cargo.toml:7: [layers]"]);
+fn dependencies_follow_the_layers_purity_and_the_restricted_crates() {
+    for (from, to, is_allowed) in [
+        ("tools/agent", "libs/domain", true),
+        ("tools/agent", "tools/sender", true),
+        ("libs/net", "tools/agent", false),
+        ("cellar/wine", "libs/domain", false),
+        ("libs/domain", "libs/net", false),
+        ("apps/node", "node/store", true),
+        ("apps/helper", "node/store", false),
+        ("apps/helper", "support/search-index", true),
+        ("apps/node", "support/search-index", false),
+    ] {
+        let name = to.rsplit('/').next().unwrap();
+        let manifest = format!("[dependencies]\ntally-{name} = {{ path = \"../../{to}\" }}\n");
+        let expected = Vec::from_iter((!is_allowed).then(|| format!("{from}/Cargo.toml:6: [layers]")));
+        assert_eq!(Fixture::new(&[(from, &manifest), (to, "")]).locations(), expected, "{from} uses {to}");
+    }
 }
 
 #[test]
@@ -76,8 +84,10 @@ fn a_dev_dependency_may_point_anywhere_and_a_build_dependency_may_not() {
 }
 
 #[test]
-fn a_crate_without_a_row_in_the_table_is_refused() {
-    assert_eq!(Fixture::new(&[("cellar", "")]).locations(), ["cellar/Cargo.toml:1: [layers]"]);
+fn a_crate_has_the_name_of_its_folder() {
+    let fixture = Fixture::new(&[("libs/net", "")]);
+    fixture.file("libs/net/Cargo.toml", "[package]\nname = \"tally-web\"\nedition = \"2024\"\n");
+    assert_eq!(fixture.locations(), ["libs/net/Cargo.toml:1: [layers]"]);
 }
 
 #[test]
@@ -194,41 +204,12 @@ fn tests_and_edge_crates_may_use_impure_apis() {
 }
 
 #[test]
-fn a_file_over_600_lines_fails_and_one_over_400_is_reported() {
-    let fixture = Fixture::new(&[("store", "")]);
-    fixture.file("store/src/long.rs", &"// x\n".repeat(600));
-    fixture.file("store/src/generated/huge.rs", &"// x\n".repeat(2000));
-    let report = fixture.report();
-    assert!(report.findings.is_empty());
-    assert!(report.summary.contains("over 400 lines: store/src/long.rs 600;"), "{}", report.summary);
-    fixture.file("store/src/long.rs", &"// x\n".repeat(601));
-    assert_eq!(fixture.locations(), ["store/src/long.rs:1: [size]"]);
-}
-
-#[test]
-fn a_function_over_100_lines_fails_and_one_over_70_is_reported() {
-    let function = |lines: usize| format!("\npub fn long(f: fn(u8) -> u8) -> [u8; 2] {{{}}}\n", "\n".repeat(lines - 1));
-    let fixture = Fixture::new(&[("store", "")]);
-    for (lines, summary) in [(70, "functions over 70: none"), (100, "functions over 70: store/src/a.rs:2 long 100")] {
-        fixture.file("store/src/a.rs", &function(lines));
-        let report = fixture.report();
-        assert!(report.findings.is_empty());
-        assert!(report.summary.ends_with(summary), "{}", report.summary);
+fn packed_bindings_are_refused() {
+    assert_eq!(pure_source("\nlet (a, mut b) = (f(1), 2);"), ["policy/src/rules.rs:2: [bindings]"]);
+    for allowed in ["let (a, b) = f();", "let (a, b) = (0..2).unzip();", "let (Ok(a), Ok(b)) = (a, b) else { return };"]
+    {
+        assert_eq!(pure_source(allowed), [""; 0], "{allowed}");
     }
-    fixture.file("store/src/a.rs", &function(101));
-    assert_eq!(fixture.locations(), ["store/src/a.rs:2: [size]"]);
-}
-
-#[test]
-fn braces_in_literals_and_bodiless_functions_do_not_stretch_a_function() {
-    let mut source = String::from("trait T { fn f(&self);\n fn g() { let a = '{'; let b = \"{\"; } // {\n}\n");
-    for index in 0..150 {
-        writeln!(source, "const C{index}: u8 = 0;").unwrap();
-    }
-    let fixture = Fixture::new(&[("store", "")]);
-    fixture.file("store/src/a.rs", &source);
-    let report = fixture.report();
-    assert!(report.findings.is_empty() && report.summary.ends_with("functions over 70: none"), "{report:?}");
 }
 
 #[test]
@@ -281,8 +262,8 @@ fn every_crate_root_needs_a_doc_comment() {
 #[test]
 fn the_tree_of_this_project_can_be_read() {
     let root = tally_checkout::root();
-    let report = inspect(&root).unwrap();
-    assert!(report.findings.iter().all(|f| root.join(&f.path).is_file() && f.line > 0));
+    let findings = inspect(&root).unwrap();
+    assert!(findings.iter().all(|f| root.join(&f.path).is_file() && f.line > 0));
 }
 
 #[test]
@@ -458,7 +439,7 @@ fn the_crates_and_listeners_of_tallyd_must_match_their_list() {
 
     fixture.file("store/src/port.rs", &listener.repeat(2));
     fixture.file("apps/node/surface.txt", &list.replace("tally-store", "tally-agent"));
-    let findings = fixture.report().findings;
+    let findings = fixture.findings();
     let problems: Vec<_> = findings.iter().map(|finding| finding.advice.split_once(':').unwrap().0).collect();
     let expected = [
         "tallyd has no `crate tally-agent`",

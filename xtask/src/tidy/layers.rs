@@ -3,240 +3,52 @@
 //! Crates are named by their short names, such as `domain` for `tally-domain`. A pure crate uses no I/O, clock or
 //! system randomness. It reaches the outside only through ports, which are traits that other crates implement.
 
+use std::path::Path;
+
 use cargo_metadata::{Dependency, DependencyKind};
 
 use super::Finding;
 use super::purity::PURE;
 use super::tree::{Member, short_name};
 
-/// Each crate, with the crates that it may depend on. ARCHITECTURE.md has the same table.
-const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
-    ("formats", &[]),
-    ("ports", &["domain"]),
-    ("text-macros", &[]),
-    ("domain", &["formats", "text-macros"]),
-    ("routes", &["domain"]),
-    ("openpgp", &["domain"]),
-    ("sandbox", &[]),
-    ("outbound", &["domain", "routes", "sandbox"]),
-    ("collect", &["client", "domain", "tokenization"]),
-    ("policy", &["formats", "domain", "routes"]),
-    ("policy-tools", &["domain", "policy"]),
-    ("chains", &["domain"]),
-    ("chain-tools", &["chains", "domain"]),
-    ("key-file", &["domain", "chains"]),
-    ("ecdsa", &["domain"]),
-    ("mpc", &["domain", "ecdsa"]),
-    ("audit", &["formats", "domain"]),
-    ("audit-verify", &["audit", "domain"]),
-    ("tokenization", &["formats", "domain"]),
-    ("backup-format", &["formats", "domain"]),
-    ("events", &["ports", "domain", "policy", "audit", "tokenization"]),
-    ("event-delivery", &["domain", "events"]),
-    ("signer", &["ports", "domain", "policy", "chains", "mpc", "audit", "tokenization"]),
-    ("ceremony", &["domain", "policy", "chains", "audit"]),
-    ("proto", &[]),
-    ("hsm-adapter", &["ports", "domain"]),
-    ("store", &["ports", "domain"]),
-    ("store-replica", &["ports", "domain", "store"]),
-    ("backup-dir", &["domain", "backup-format"]),
-    ("archive", &["domain", "audit", "backup-format"]),
-    ("archive-tools", &["archive", "audit", "domain", "backup-format"]),
-    ("archive-s3", &["domain", "archive"]),
-    ("net", &[]),
-    ("search-index", &["domain", "policy", "events"]),
-    (
-        "recover",
-        &[
-            "ports",
-            "domain",
-            "chains",
-            "key-file",
-            "mpc",
-            "tokenization",
-            "backup-format",
-            "backup-dir",
-            "archive",
-            "hsm-adapter",
-            "archive-tools",
-        ],
-    ),
-    (
-        "node",
-        &[
-            "ports",
-            "domain",
-            "policy",
-            "chains",
-            "mpc",
-            "audit",
-            "tokenization",
-            "events",
-            "signer",
-            "proto",
-            "hsm-adapter",
-            "store",
-            "store-replica",
-            "backup-format",
-            "backup-dir",
-            "archive",
-            "net",
-            "routes",
-            "openpgp",
-            "outbound",
-            "sandbox",
-            "channel",
-        ],
-    ),
-    ("channel", &["domain", "events", "proto"]),
-    (
-        "helper",
-        &[
-            "search-index",
-            "archive",
-            "archive-s3",
-            "audit",
-            "audit-verify",
-            "chains",
-            "channel",
-            "domain",
-            "event-delivery",
-            "events",
-            "net",
-            "outbound",
-            "policy",
-            "policy-tools",
-            "proto",
-        ],
-    ),
-    ("client", &["proto", "domain", "tokenization"]),
-    ("auditor", &["domain", "policy", "audit", "audit-verify"]),
-    (
-        "cli-support",
-        &[
-            "ceremony",
-            "client",
-            "domain",
-            "policy",
-            "chains",
-            "audit",
-            "auditor",
-            "archive",
-            "tokenization",
-            "archive-tools",
-            "audit-verify",
-            "policy-tools",
-        ],
-    ),
-    ("chain-rpc", &["domain"]),
-    ("settlement", &["domain", "chains"]),
-    (
-        "reconciler",
-        &[
-            "cli-support",
-            "client",
-            "domain",
-            "policy",
-            "chains",
-            "audit",
-            "settlement",
-            "chain-rpc",
-            "tokenization",
-            "audit-verify",
-        ],
-    ),
-    ("sender", &["cli-support", "client", "domain", "policy", "chains", "chain-rpc"]),
-    ("agent", &["cli-support", "client", "domain", "chains", "tokenization", "sender", "chain-tools"]),
-    ("card-import", &["cli-support", "client", "domain", "tokenization"]),
-    (
-        "devtools",
-        &[
-            "cli-support",
-            "ceremony",
-            "client",
-            "domain",
-            "policy",
-            "chains",
-            "audit",
-            "events",
-            "event-delivery",
-            "tokenization",
-            "backup-format",
-            "audit-verify",
-            "chain-tools",
-            "policy-tools",
-        ],
-    ),
-    (
-        "cli",
-        &[
-            "ports",
-            "cli-support",
-            "agent",
-            "reconciler",
-            "sender",
-            "card-import",
-            "ceremony",
-            "devtools",
-            "client",
-            "audit",
-            "domain",
-            "policy",
-            "proto",
-            "chains",
-            "tokenization",
-            "events",
-            "event-delivery",
-            "backup-format",
-            "backup-dir",
-            "chain-tools",
-            "policy-tools",
-        ],
-    ),
-    ("sim", &["ports", "domain", "policy", "chains", "mpc", "audit", "signer", "audit-verify", "policy-tools"]),
-    ("p11fault", &[]),
-    ("pkcs11", &[]),
-    ("softhsm-tests", &["ports", "domain", "hsm-adapter", "p11fault"]),
-    (
-        "fuzz",
-        &[
-            "ports",
-            "domain",
-            "policy",
-            "chains",
-            "chain-rpc",
-            "mpc",
-            "audit",
-            "tokenization",
-            "events",
-            "signer",
-            "backup-format",
-            "store",
-            "archive",
-            "archive-s3",
-            "routes",
-            "outbound",
-            "key-file",
-            "ceremony",
-            "settlement",
-            "sim",
-            "agent",
-            "proto",
-            "client",
-            "hsm-adapter",
-            "node",
-            "checkout",
-            "channel",
-            "audit-verify",
-            "chain-tools",
-            "policy-tools",
-        ],
-    ),
-    ("constant-time", &["domain", "mpc", "checkout"]),
-    ("checkout", &[]),
-    ("e2e", &[]),
-    ("xtask", &["checkout"]),
+/// The top-level folders. A crate may depend on the crates of its own folder, and of those before it.
+const LAYERS: [&str; 14] = [
+    "proto",
+    "libs",
+    "policy",
+    "mpc",
+    "hsm-adapter",
+    "signer",
+    "node",
+    "support",
+    "clients",
+    "tools",
+    "apps",
+    "softhsm-tests",
+    "tests",
+    "xtask",
 ];
+
+/// The highest layer that `tallyd` may link.
+const NODE_LAYER: &str = "node";
+
+/// The crates that handle shares, private keys or a node's store, each with the only crates that may depend on it.
+const RESTRICTED_CRATES: [(&str, &[&str]); 8] = [
+    ("ecdsa", &["mpc"]),
+    ("mpc", &["signer", "node", "recover", "sim", "fuzz", "constant-time"]),
+    ("signer", &["node", "sim", "fuzz"]),
+    ("store", &["store-replica", "node", "fuzz"]),
+    ("store-replica", &["node"]),
+    ("hsm-adapter", &["node", "recover", "softhsm-tests", "fuzz"]),
+    ("key-file", &["recover", "fuzz"]),
+    ("node", &["fuzz"]),
+];
+
+/// The Rust SDK, whose users depend on its name.
+const SDK: &str = "client";
+
+/// The crate of our procedural macros, which runs only during the build.
+const MACROS: &str = "text-macros";
 
 /// Each family of libraries (a name, alone or followed by a hyphen), with the only crates that may depend on it.
 const RESTRICTED_LIBRARIES: [(&str, &[&str]); 4] = [
@@ -274,26 +86,17 @@ const OS_RANDOMNESS: [&str; 5] = ["getrandom", "os_rng", "sys_rng", "thread_rng"
 pub fn check(members: &[Member]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for member in members {
-        let allowed = ALLOWED_DEPENDENCIES
-            .iter()
-            .find(|(short_name, _)| *short_name == member.short_name)
-            .map(|(_, allowed)| *allowed);
-        if allowed.is_none() {
-            findings.push(Finding {
-                path: member.manifest.clone(),
-                line: 1,
-                rule: "layers",
-                advice: format!(
-                    "`{}` has no dependency rule: add a row to ALLOWED_DEPENDENCIES (xtask/src/tidy/layers.rs)",
-                    member.short_name
-                ),
-            });
+        let has_folder_name = member.manifest.parent().is_some_and(|folder| folder.ends_with(&member.short_name));
+        if !has_folder_name && member.short_name != SDK {
+            let advice = format!("`{}` differs from the name of its folder: rename one of them", member.short_name);
+            findings.push(Finding { path: member.manifest.clone(), line: 1, rule: "layers", advice });
         }
         for dependency in member.dependencies.iter().filter(|d| d.kind != DependencyKind::Development) {
-            let is_workspace_crate = dependency.path.is_some();
-            let problem = match allowed {
-                Some(allowed) if is_workspace_crate => check_direction(&member.short_name, &dependency.name, allowed),
-                _ => check_external(&member.short_name, dependency),
+            let is_used =
+                |other: &&Member| dependency.path.is_some() && other.short_name == short_name(&dependency.name);
+            let problem = match members.iter().find(is_used) {
+                Some(used) => check_direction(member, used),
+                None => check_external(&member.short_name, dependency),
             };
             findings.extend(problem.map(|advice| Finding {
                 path: member.manifest.clone(),
@@ -306,14 +109,24 @@ pub fn check(members: &[Member]) -> Vec<Finding> {
     findings
 }
 
-fn check_direction(from: &str, to: &str, allowed: &[&str]) -> Option<String> {
-    let to = short_name(to);
-    (!allowed.contains(&to)).then(|| {
-        format!(
-            "`{from}` may not depend on `{to}`: move the code to a crate that both may use, or pass it in as an \
-             argument"
-        )
-    })
+fn check_direction(user: &Member, used: &Member) -> Option<String> {
+    let from = user.short_name.as_str();
+    let to = used.short_name.as_str();
+    let highest = if from == "node" { Path::new(NODE_LAYER) } else { &user.manifest };
+    let reason = match (layer(highest), layer(&used.manifest)) {
+        (None, _) | (_, None) => "one of them is in no folder of LAYERS (xtask/src/tidy/layers.rs)",
+        (Some(highest), Some(layer)) if layer > highest => "move the code to a lower layer, or pass it as an argument",
+        _ if PURE.contains(&from) && !PURE.contains(&to) && to != MACROS => "a pure crate uses only pure crates",
+        _ if RESTRICTED_CRATES.iter().any(|(name, users)| *name == to && !users.contains(&from)) => {
+            "that crate handles secrets; see RESTRICTED_CRATES (xtask/src/tidy/layers.rs)"
+        }
+        _ => return None,
+    };
+    Some(format!("`{from}` may not depend on `{to}`: {reason}"))
+}
+
+fn layer(path: &Path) -> Option<usize> {
+    LAYERS.iter().position(|folder| path.starts_with(folder))
 }
 
 fn check_external(from: &str, dependency: &Dependency) -> Option<String> {
