@@ -34,8 +34,9 @@ pub struct Tier {
     pub(crate) minutes: u64,
     #[serde(default)]
     pub(crate) paths: Vec<PathBuf>,
+    /// The Debian packages that the tier needs.
     #[serde(default)]
-    pub(crate) system: Vec<String>,
+    pub system: Vec<String>,
     #[serde(default)]
     pub(crate) packages: Vec<String>,
     #[serde(default)]
