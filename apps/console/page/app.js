@@ -2636,7 +2636,9 @@ var TIME_FORMAT = new Intl.DateTimeFormat(locale, {
   timeZoneName: "short"
 });
 var RELATIVE_FORMAT = new Intl.RelativeTimeFormat(locale, { numeric: "always" });
-var [MINUTE_MS, HOUR_MS, DAY_MS] = [6e4, 36e5, 864e5];
+var MINUTE_MS = 6e4;
+var HOUR_MS = 36e5;
+var DAY_MS = 864e5;
 var formatTime = (ms) => TIME_FORMAT.format(ms);
 var formatDate = (ms) => DATE_FORMAT.format(ms);
 var relative = (count3, unit) => RELATIVE_FORMAT.format(Math.trunc(count3), unit).replace(/\d(?=\p{Script=Han})/u, "$& ");
@@ -3831,7 +3833,8 @@ var FilterForm = class {
     this.names = namesFor(kind);
     this.addOptions("state", STATES[kind]);
     for (const name2 of this.names) {
-      const [input, value] = [this.inputs[name2], query.get(name2) ?? ""];
+      const input = this.inputs[name2];
+      const value = query.get(name2) ?? "";
       if (Object.hasOwn(LABELS, name2)) this.addOptions(name2, [value]);
       input.value = value;
       if (input instanceof HTMLSelectElement) input.onchange = () => this.element.requestSubmit();
@@ -5176,7 +5179,8 @@ var Search = class {
 function activity2(queryText) {
   const query = new URLSearchParams(queryText);
   const kind = KINDS.find((kind2) => kind2 === query.get("kind")) ?? "payment";
-  const [kinds, results] = [h("div", ""), h("div", "")];
+  const kinds = h("div", "");
+  const results = h("div", "");
   const search = (alongside) => {
     const filters = form.read();
     const tab = (to) => ({
@@ -5351,7 +5355,9 @@ function meanings(tables) {
 }
 function reports() {
   const day = (ms) => h("input", { type: "date", required: "", value: new Date(ms).toISOString().slice(0, 10) });
-  const [since, until, statusArea] = [day(now() - 29 * DAY_MS2), day(now()), new StatusArea()];
+  const since = day(now() - 29 * DAY_MS2);
+  const until = day(now());
+  const statusArea = new StatusArea();
   const result = h("div", "", loading());
   const generate = async () => {
     const period = { since: since.valueAsNumber, until: until.valueAsNumber + DAY_MS2, language };
@@ -5425,7 +5431,8 @@ async function create(nodeInfo, person) {
   const credential = await navigator.credentials.create({ publicKey });
   const response = credential.response;
   const flags = new Uint8Array(response.getAuthenticatorData())[32] ?? 0;
-  const [id, key] = [toBase64(credential.rawId), toBase64(response.getPublicKey() ?? new ArrayBuffer(0))];
+  const id = toBase64(credential.rawId);
+  const key = toBase64(response.getPublicKey() ?? new ArrayBuffer(0));
   const touch = await getAssertion(nodeInfo, await contentDigest(ENROLMENT, fromBase64(key)), [id]);
   return { id, key, synced: (flags & BACKUP_ELIGIBLE) !== 0, touch };
 }
@@ -5464,7 +5471,9 @@ var cancellation = (session, request3) => encodeMessage({
 var NOTE_MAX_BYTES = 256;
 var noteOf = (person, text = "") => `${person}, at the console${text && `: ${text}`}`;
 function newHeader(session, client, text = "", validityMs = INTENT_VALIDITY_MS) {
-  const [id, from, note2] = [toHex(random(16)), now(), noteOf(session.me.person, text)];
+  const id = toHex(random(16));
+  const from = now();
+  const note2 = noteOf(session.me.person, text);
   return { id, tenant: client.tenant, client: client.id, from, until: from + validityMs, min_bundle: 0, note: note2 };
 }
 var intent = (session, header2, action, key, content5) => encodeMessage({
@@ -5701,7 +5710,9 @@ async function reject(session, request3, reason) {
   redraw(t("approvalRejected"));
 }
 function decision(session, request3) {
-  const [approval, rejection, reason] = [new StatusArea(), new StatusArea(), h("input", { required: "" })];
+  const approval = new StatusArea();
+  const rejection = new StatusArea();
+  const reason = h("input", { required: "" });
   const canApprove = request3.state === "waiting" && !request3.approved.includes(session.me.person);
   const open = h("button", { type: "button", class: "danger" }, t("approvalReject"));
   const back = h("button", { type: "button" }, t("approvalBack"));
@@ -5746,7 +5757,8 @@ function cancelForm(session, request3) {
 }
 function pendingDetail(session, request3) {
   const { person, clients } = session.me;
-  const [isApprover, operates] = [request3.asked.includes(person), clients.some(({ id }) => id === request3.client)];
+  const isApprover = request3.asked.includes(person);
+  const operates = clients.some(({ id }) => id === request3.client);
   const isBeingSigned = request3.state === "approved" && !request3.reason && !request3.stopped;
   return h(
     "article",
@@ -6603,7 +6615,8 @@ var CONSTRUCTORS = ["decimal", "ip", "datetime", "duration"];
 var NEED_BRACKETS = [...INFIX, "!", "neg", "has", "like", "is", "if-then-else"];
 var operandSource = (expression) => NEED_BRACKETS.includes(parts(expression)[0]) ? `(${source(expression)})` : source(expression);
 function valueSource(expression) {
-  const [text, entity] = [stringOf(expression), entityOf(expression)];
+  const text = stringOf(expression);
+  const entity = entityOf(expression);
   if (entity) return entitySource(entity);
   return text === void 0 ? longOf(expression) ?? JSON.stringify(expression.Value) : quoted(text);
 }
@@ -6651,7 +6664,8 @@ var termsOf = (condition, needs) => "needs" in condition && condition.needs === 
 function choiceOf({ expression, holds }) {
   const [operator, { left, right }] = parts(expression);
   if (operator === "contains") {
-    const [values, path2] = [itemsOf(left), pathOf(right)];
+    const values = itemsOf(left);
+    const path2 = pathOf(right);
     return values?.length && path2 ? { path: path2, values, holds } : void 0;
   }
   if (operator !== "==" && operator !== "!=") return void 0;
@@ -6672,7 +6686,8 @@ function boundOf({ expression, holds }) {
   if (!written) return void 0;
   const [left, right] = Array.isArray(operands) ? operands : [operands.left, operands.right];
   const relation = holds ? written : OPPOSITE[written];
-  const [leftPath, rightPath] = [pathOf(left), pathOf(right)];
+  const leftPath = pathOf(left);
+  const rightPath = pathOf(right);
   if (leftPath) return { path: leftPath, relation, value: right };
   return rightPath ? { path: rightPath, relation: MIRRORED[relation], value: left } : void 0;
 }
@@ -6693,7 +6708,8 @@ var possible = ({ given }, path) => valuesLeft({ needs: "all", terms: given }, `
 var only = (all) => new Set(all).size === 1 ? all?.[0] : void 0;
 var chains = (known, record) => known.keyChain ? [known.keyChain] : possible(known, `${record}.chain`);
 function paidAssets(known, record) {
-  const [symbols, onChains] = [possible(known, `${record}.asset`), chains(known, record)];
+  const symbols = possible(known, `${record}.asset`);
+  const onChains = chains(known, record);
   if (symbols ? symbols.includes("") : !known.isListed) return [];
   return known.assets.filter(
     ({ symbol, chain }) => (symbols?.includes(symbol) ?? true) && (onChains?.includes(chain) ?? true)
@@ -6712,7 +6728,8 @@ function whole(digits, symbol, otherwise) {
   return symbol ? formatAmount(digits, symbol) : t(otherwise, groupDigits(digits));
 }
 function smallest(digits, assets, otherwise) {
-  const [symbol, decimals] = [only(assets.map((one) => one.symbol)), only(assets.map((one) => one.decimals))];
+  const symbol = only(assets.map((one) => one.symbol));
+  const decimals = only(assets.map((one) => one.decimals));
   if (symbol === void 0 || decimals === void 0) return t(otherwise, groupDigits(digits));
   return formatAmount(formatUnits(BigInt(digits), decimals), symbol);
 }
@@ -6770,7 +6787,9 @@ var ROUNDED = [
 var hasText = (key) => tryTranslate(key) !== void 0;
 function fieldOf(path) {
   const [, record = "", name2 = ""] = /^context\.(\w+)\.([\w.]+)$/.exec(path ?? "") ?? [];
-  const [id, own, provider] = [`${record}.${name2}`, `s.field ${record}.${name2}`, `s.provider ${name2}`];
+  const id = `${record}.${name2}`;
+  const own = `s.field ${record}.${name2}`;
+  const provider = `s.provider ${name2}`;
   const label = hasText(own) ? say(own) : hasText(provider) ? say(provider, named(record)) : void 0;
   const argument = id.startsWith("tx.args.") ? say("s.argument", named(name2.slice("args.".length))) : void 0;
   const found = label ?? argument;
@@ -6805,7 +6824,8 @@ var COMPARE = {
 };
 function accepted(atom, path, first, last2) {
   const range = Array.from({ length: last2 - first + 1 }, (_, index) => first + index);
-  const [bound, choice2] = [boundOf(atom), choiceOf(atom)];
+  const bound = boundOf(atom);
+  const choice2 = choiceOf(atom);
   const limit = bound?.path === path ? longOf(bound.value) : void 0;
   if (bound && limit) return range.filter((one) => COMPARE[bound.relation](one, Number(limit)));
   const values = choice2?.path === path ? every(choice2.values, longOf) : void 0;
@@ -6860,7 +6880,8 @@ var identity = (atom) => {
 var membership = ({ expression, holds }) => {
   const [operator, { left, right }] = parts(expression);
   if (operator !== "in") return void 0;
-  const [path, sets] = [pathOf(left), every(itemsOf(right) ?? [right], entityOf)];
+  const path = pathOf(left);
+  const sets = every(itemsOf(right) ?? [right], entityOf);
   const [subject4, kind] = path === "principal" ? [say("s.principal"), "Group"] : [fieldOf(path)?.label, "List"];
   const names = every(sets, ({ type: type2, id }) => type2 === kind ? named(id) : void 0);
   if (!subject4 || !names) return void 0;
@@ -7037,7 +7058,8 @@ function historyCard(story) {
 // src/activity/proof.ts
 function content2({ tenant, id, client }, offer) {
   if (offer !== "with_intent" && offer !== "without_intent") return h("p", "soft", t(`proof ${offer}`, client));
-  const [status, name2] = [new StatusArea(), `${id}.tlog-proof`];
+  const status = new StatusArea();
+  const name2 = `${id}.tlog-proof`;
   const fetchFiles = () => call("proof", { tenant, id });
   const saveProof = async () => download(name2, "application/octet-stream", [(await fetchFiles()).proof]);
   const saveIntent = async () => {
@@ -7095,7 +7117,8 @@ function facts2(entry) {
   ]);
 }
 function entryCard(entry, denial) {
-  const [totals2, action] = [amounts(entry), actionWords(entry)];
+  const totals2 = amounts(entry);
+  const action = actionWords(entry);
   const title3 = totals2.length > 0 ? h("h2", "amount", userText(formatList(totals2))) : h("h2", "verdict", userText(action));
   const detail = stateDetail(entry);
   const unlisted = entry.payment_count - entry.payments.length;
@@ -7139,7 +7162,8 @@ function counterparty({ payments: payments3, lines }) {
 }
 function row(request3, box) {
   const text = parseApprovalText(request3.text);
-  const [tone, [chain]] = [severity(request3, text), find(text.headline, "chain")];
+  const tone = severity(request3, text);
+  const [chain] = find(text.headline, "chain");
   const link2 = h("a", { href: linkTo(request3), class: "clamped", "data-step": "" }, userText(title(text)));
   const place = chain && text.payments.length > 0 ? [lineText(chain), request3.key] : [request3.key];
   const mark = tone && badge(tone, t(tone === "bad" ? "approvalWarning" : "approvalCheck"));
@@ -7176,7 +7200,8 @@ function review(session, requests, goBack) {
   ];
 }
 function selectable(requests, count3, main2, onReview) {
-  const [selected, bar] = [/* @__PURE__ */ new Set(), h("div", { class: "decision", hidden: "" })];
+  const selected = /* @__PURE__ */ new Set();
+  const bar = h("div", { class: "decision", hidden: "" });
   const reviewButton = h("button", { type: "button", class: "primary" });
   reviewButton.onclick = () => onReview(requests.filter((request3) => selected.has(request3)));
   const box = (request3) => {
@@ -7210,7 +7235,8 @@ async function waiting(session, main2, position2, idle) {
   );
   const mine = page.requests.filter(({ approved }) => !approved.includes(person));
   const others = page.requests.filter(({ approved }) => approved.includes(person));
-  const [list, batch] = [h("div", ""), h("div", "")];
+  const list = h("div", "");
+  const batch = h("div", "");
   const onReview = (requests) => {
     const showList = (isList) => {
       list.hidden = !isList;
@@ -7314,7 +7340,8 @@ var PagedList = class {
     return form;
   }
   show(page) {
-    const [{ offset }, { matches, page_size }] = [this.position, page];
+    const { offset } = this.position;
+    const { matches, page_size } = page;
     const end = Math.min(offset + page_size, matches);
     const turn = (label, to, isPossible) => {
       const button2 = new StatusArea().button(label, "small", () => this.load(to).then(() => this.element.focus()));
@@ -7509,7 +7536,8 @@ async function cards2(session) {
 
 // src/fingerprint.ts
 var PASSKEY_PREFIX = "passkey:";
-var [WORDS, WORD_BITS] = [6, 11];
+var WORDS = 6;
+var WORD_BITS = 11;
 var ALGORITHMS2 = [
   { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" },
   { name: "Ed25519" },
@@ -7678,7 +7706,8 @@ async function readText(blob) {
 async function openSigningFile(blob) {
   const file = blob.size <= FILE_MAX_BYTES ? JSON.parse(await readText(blob)) : null;
   if (file?.format !== FORMAT) throw new Refusal(t("notSigningFile"));
-  const [{ mode, record, digest }, first] = [await decode(file.record), await decode(file.opening)];
+  const { mode, record, digest } = await decode(file.record);
+  const first = await decode(file.opening);
   const named2 = record.kind === "opening" ? toHex(digest) : record.body.opening;
   if (first.record.kind !== "opening" || first.mode !== mode || named2 !== toHex(first.digest))
     throw new Refusal(t("otherOpening"));
@@ -7704,7 +7733,8 @@ function peopleOf({ opening, record }) {
 
 // src/ceremony/screen.ts
 function newPasskey(nodeInfo) {
-  const [statusArea, result] = [new StatusArea(), h("div", "")];
+  const statusArea = new StatusArea();
+  const result = h("div", "");
   const person = h("input", { required: "", pattern: "[A-Za-z0-9][A-Za-z0-9._\\-]{0,63}", autocapitalize: "none" });
   const submit2 = async () => {
     const passkey = await create(nodeInfo, `${person.value} (${t("ceremony")})`);
@@ -7777,7 +7807,8 @@ async function renderActions(nodeInfo, opened, statusArea, onSigned) {
   ];
 }
 async function renderFile(nodeInfo, opened) {
-  const [statusArea, actions] = [new StatusArea(), h("div", { tabindex: "-1" })];
+  const statusArea = new StatusArea();
+  const actions = h("div", { tabindex: "-1" });
   const onSigned = async (file) => {
     fill(actions, await renderActions(nodeInfo, { ...opened, file }, statusArea, onSigned)).focus();
   };
@@ -7785,7 +7816,8 @@ async function renderFile(nodeInfo, opened) {
   return h("article", { class: "card", tabindex: "-1" }, await renderRecord(opened), actions, statusArea.element);
 }
 function ceremony2(nodeInfo) {
-  const [statusArea, shown] = [new StatusArea(), h("div", "")];
+  const statusArea = new StatusArea();
+  const shown = h("div", "");
   const input = h("input", { type: "file" });
   const open = async (blob) => {
     fill(shown);
@@ -8596,7 +8628,8 @@ function pathSection({ path, role, addresses }, qrCodes, showsQr) {
 }
 function deriveForm(name2, qrCodes) {
   const input = h("input", { placeholder: "m/0/7", required: "", autocapitalize: "off", spellcheck: "false" });
-  const [status, result] = [new StatusArea(), h("div", { "aria-live": "polite" })];
+  const status = new StatusArea();
+  const result = h("div", { "aria-live": "polite" });
   const form = status.form([field(t("keysDerivePath"), input)], t("keysDerive"), "", async () => {
     fill(result);
     const path = input.value.trim();
@@ -8633,7 +8666,8 @@ function holderState({ share, barred }) {
 }
 function holdersCard({ key, holders }, thisNode) {
   if (key.backup === null) return null;
-  const [needed, available] = [key.threshold?.[0] ?? 1, holders.filter(isAvailable).length];
+  const needed = key.threshold?.[0] ?? 1;
+  const available = holders.filter(isAvailable).length;
   const row3 = (holder) => {
     const { node, url, backup } = holder;
     const isOld = backup === "backed_up" && holder.barred === "away";
@@ -8707,7 +8741,8 @@ async function keyDetail(session, name2) {
     throw error;
   });
   if (!found) return [back, h("div", "card", empty(t("keysNotFound"), t("keysNotFoundAdvice")))];
-  const [addresses, holders] = [addressesCard(found, session.node), holdersCard(found, session.node)];
+  const addresses = addressesCard(found, session.node);
+  const holders = holdersCard(found, session.node);
   const [first, second] = addresses ? [addresses, [balancesCard(found.key), holders, factsCard(found)]] : [factsCard(found), [balancesCard(found.key), holders, versionsCard(found)]];
   return [back, heading(found), columns(h("div", "", first), h("div", "", second))];
 }
@@ -8749,7 +8784,8 @@ async function keys2(session, name2) {
       "card",
       empty(t("keysNone"), withCode(t(first.backups.may_lack_keys ? "keysMayLack" : "keysNoneAdvice")))
     );
-  const [list, lacksBackup] = [new PagedList(position, fetchPage, keyTable), checkbox()];
+  const list = new PagedList(position, fetchPage, keyTable);
+  const lacksBackup = checkbox();
   lacksBackup.checked = position.lacks_backup;
   lacksBackup.oninput = () => {
     position.lacks_backup = lacksBackup.checked;
@@ -8789,14 +8825,16 @@ function login(nodeInfo) {
   );
 }
 function enrol(nodeInfo) {
-  const [statusArea, result] = [new StatusArea(), h("div", "")];
+  const statusArea = new StatusArea();
+  const result = h("div", "");
   const person = h("input", {
     required: "",
     pattern: "[A-Za-z0-9._\\-]{1,64}",
     autocapitalize: "none",
     value: nodeInfo.me?.person ?? ""
   });
-  const [label, admin] = [h("input", { required: "", maxlength: "64" }), checkbox()];
+  const label = h("input", { required: "", maxlength: "64" });
+  const admin = checkbox();
   const submit2 = async () => {
     const passkey = {
       ...await create(nodeInfo, person.value),
@@ -8840,10 +8878,8 @@ var withUnnotified = (notice2, nodes2) => nodes2.length > 0 ? `${notice2} ${t("n
 function freezeOrVetoForm(session, inputs, label, notice2, intent2) {
   const { clients } = session.me;
   if (clients.length === 0) return h("p", "soft", t("operatorsOnly"));
-  const [statusArea, clientSelect] = [
-    new StatusArea(),
-    dropdown(clients.map(({ id, tenant }) => [id, `${id} (${tenant})`]))
-  ];
+  const statusArea = new StatusArea();
+  const clientSelect = dropdown(clients.map(({ id, tenant }) => [id, `${id} (${tenant})`]));
   const stop = async () => {
     const payloads = clients.filter(({ id }) => id === clientSelect.value).map(intent2);
     const { not_told } = await send("stop", payloads, await sign(session, INTENT, payloads));
@@ -9036,7 +9072,8 @@ function whoCan(session, { clients, by_passkey }, action) {
 function openDialog(title3) {
   const main2 = document.getElementById("main");
   const close = h("button", { type: "button", class: "small" }, t("opsClose"));
-  const [body, heading2] = [h("div", ""), h("h2", { id: "dialog-title" }, title3)];
+  const body = h("div", "");
+  const heading2 = h("h2", { id: "dialog-title" }, title3);
   const dialog = h(
     "dialog",
     { class: "card", "aria-labelledby": heading2.id },
@@ -9141,7 +9178,8 @@ function confirmation(session, key, authority) {
 }
 function openFreezeDialog(session) {
   const body = openDialog(t("opsFreezeTitle"));
-  const [status, results] = [new StatusArea(), h("div", { class: "key-choices", "aria-live": "polite" })];
+  const status = new StatusArea();
+  const results = h("div", { class: "key-choices", "aria-live": "polite" });
   const search = h("input", { type: "search", autocomplete: "off", autocapitalize: "off", spellcheck: "false" });
   const choose = async (key) => {
     const authority = await call("freezers", { key });
@@ -9396,7 +9434,8 @@ var effect = (key) => h("p", "", key ? t("opsUnfreezeKeyEffect", key) : t("opsUn
 var approvalNotice = ({ approvals: approvals3, validity_ms }) => approvals3.length > 0 && notice("info", t("opsNeedsApproval", formatQuorums(approvals3), formatDuration(validity_ms)));
 var namedIn = ({ lifts }, all) => all.filter(({ freeze: freeze2 }) => lifts.some(({ by, id }) => by === freeze2.by && id === freeze2.id));
 function precautionField(freezes2) {
-  const [label, box] = [precaution(freezes2), checkbox()];
+  const label = precaution(freezes2);
+  const box = checkbox();
   box.required = true;
   return label && h("div", "whole", checkboxField(label, box));
 }
@@ -9417,7 +9456,9 @@ async function signHere(session, order, status, earlier) {
   status.show("warn", t("opsConfirmElsewhere"), h("div", "row", links));
 }
 function openUnfreezeDialog(session, { key, freezes: freezes2 }, clients) {
-  const [fields2, status, approvals3] = [new IntentFields(session, clients), new StatusArea(), h("div", "")];
+  const fields2 = new IntentFields(session, clients);
+  const status = new StatusArea();
+  const approvals3 = h("div", "");
   const showApprovals = () => fill(approvals3, approvalNotice(fields2.client));
   fields2.clientSelect.onchange = showApprovals;
   const lifts = freezes2.map(({ freeze: { by, id } }) => ({ by, id }));
@@ -9446,7 +9487,8 @@ var orderDetails = (order) => [
   ])
 ];
 function openCompletionDialog(session, { key, freezes: freezes2 }, order) {
-  const [payloads, named2] = [[unfreeze(session, order)], namedIn(order, freezes2)];
+  const payloads = [unfreeze(session, order)];
+  const named2 = namedIn(order, freezes2);
   const complete = async () => submit(payloads, await sign(session, INTENT, payloads));
   fill(
     openDialog(title2(key)),
@@ -9532,7 +9574,8 @@ async function confirmHandover(session, all, text) {
 }
 
 // src/operations/screen.ts
-var [CLOCK_NOISE_MS, CLOCK_WARNING_MS] = [500, 2e3];
+var CLOCK_NOISE_MS = 500;
+var CLOCK_WARNING_MS = 2e3;
 var renderFinding = (finding) => [
   h("strong", "", findingTitle(finding)),
   h("div", "", tryTranslate(`remedy ${finding.kind}`) ?? t("remedy other")),
@@ -9769,7 +9812,8 @@ function subject3({ fields: fields2, payee: payee3 }) {
   return [...named2, ...card2, ...payee3 ? [t("overviewTo", payee3)] : []].join(" · ") || t("overviewAllKeys");
 }
 function row2(bucket) {
-  const [percent2, { to }] = [percentUsed(bucket), bucket.fields];
+  const percent2 = percentUsed(bucket);
+  const { to } = bucket.fields;
   const state2 = percent2 === 100 ? badge("bad", t("overviewUsedUp")) : h("span", "soft number", `${percent2 || "<1"}%`);
   return h(
     "li",
@@ -9864,8 +9908,10 @@ function totalsByAsset(series2, days) {
 }
 
 // src/overview/chart.ts
-var [VALUE_STEPS_MAX, DATE_STEPS] = [4, 3];
-var [BAR_WIDTH, BAR_HEIGHT_MIN] = [0.6, 1];
+var VALUE_STEPS_MAX = 4;
+var DATE_STEPS = 3;
+var BAR_WIDTH = 0.6;
+var BAR_HEIGHT_MIN = 1;
 var AXIS_FORMAT = new Intl.NumberFormat(locale, { notation: "compact", maximumSignificantDigits: 3 });
 var TINY_FORMAT = new Intl.NumberFormat(locale, { notation: "scientific", maximumSignificantDigits: 3 });
 var percent = (value) => `${value}%`;
@@ -9898,7 +9944,8 @@ function dateAxis(days) {
 }
 function column({ total }, left, width, top) {
   const heightOf = (amount2) => Number(amount2) && Math.max(BAR_HEIGHT_MIN, 100 * Number(amount2) / top) || 0;
-  const [confirmed, unconfirmed] = [heightOf(total.confirmed), heightOf(total.unconfirmed)];
+  const confirmed = heightOf(total.confirmed);
+  const unconfirmed = heightOf(total.unconfirmed);
   const place = { x: percent(left + width * (1 - BAR_WIDTH) / 2), width: percent(width * BAR_WIDTH) };
   const bar = (style, base, height) => height > 0 && svg("rect", { ...place, class: style, y: percent(100 - base - height), height: percent(height) });
   const area = svg("rect", { class: "day", x: percent(left), width: percent(width), y: 0, height: "100%" });
@@ -9929,7 +9976,8 @@ function dayTable({ asset, days }) {
 function chart(totals2, period) {
   const { asset, days } = totals2;
   const values = ticks(Math.max(...days.map(({ total }) => Number(total.amount))));
-  const [top, width] = [values.at(-1) ?? 1, 100 / days.length];
+  const top = values.at(-1) ?? 1;
+  const width = 100 / days.length;
   const columns2 = days.map((day, index) => column(day, index * width, width, top));
   const image = svg("svg", { "aria-hidden": "true" }, valueAxis(values, top), dateAxis(days), columns2);
   const plot = h("div", { class: "plot", tabindex: "0", role: "application" }, image);
@@ -9981,7 +10029,9 @@ function completeTotals(reply, days) {
 function weekStat({ value, days }) {
   if (value?.has_view === false) return null;
   const week = days.slice(-WEEK_DAYS);
-  const [totals2, label, dates] = [completeTotals(value, week), t("overviewWeek"), formatDays(week)];
+  const totals2 = completeTotals(value, week);
+  const label = t("overviewWeek");
+  const dates = formatDays(week);
   if (!totals2) return stat(activityLink(week), label, t(value ? "overviewCounting" : "overviewUnknown"), dates);
   const [first, ...others] = totals2;
   if (!first) return stat(activityLink(week), label, t("overviewNoOutflow"), dates);
@@ -10072,7 +10122,8 @@ function backupStat({ value }) {
 }
 function healthStat({ value }) {
   if (!value) return stat("#nodes", t("overviewHealth"), t("overviewUnknown"), t("overviewNoAnswer"), "warn");
-  const [tone, ready] = [verdict(value), value.nodes.filter(({ state: state2 }) => state2 === "well").length];
+  const tone = verdict(value);
+  const ready = value.nodes.filter(({ state: state2 }) => state2 === "well").length;
   const detail = t("overviewNodesReady", ready, value.nodes.length);
   return stat("#nodes", t("overviewHealth"), t(`overview ${tone}`), detail, tone);
 }
@@ -10120,7 +10171,8 @@ async function overview2(session, idle) {
   const waiting2 = settle(fetchWaiting(idle, REQUESTS_SHOWN));
   const summary = settle(fetchSummary(idle));
   const health = session.me.nodes ? settle(fetchHealth(idle)) : null;
-  const [outflow, limitUse] = [fetchOutflow(session, idle), fetchLimitUse(session, idle)];
+  const outflow = fetchOutflow(session, idle);
+  const limitUse = fetchLimitUse(session, idle);
   const slots = new Slots();
   const content5 = [
     stats(
@@ -10164,7 +10216,8 @@ var failsReview = ({ checked, first }) => Boolean(checked?.review_failed || firs
 function difference(before, after) {
   const parts2 = [.../* @__PURE__ */ new Set([...Object.keys(before), ...Object.keys(after)])].filter((path) => before[path] !== after[path]).map((path) => {
     const [old = [], fresh = []] = [before, after].map((files) => files[path]?.split("\n"));
-    let [head3, tail] = [0, 0];
+    let head3 = 0;
+    let tail = 0;
     const shorter = Math.min(old.length, fresh.length);
     while (head3 < shorter && old[head3] === fresh[head3]) head3++;
     while (head3 + tail < shorter && old.at(-1 - tail) === fresh.at(-1 - tail)) tail++;
@@ -10248,10 +10301,8 @@ var Draft = class {
     } else this.statusArea.show("good", t("draftValid"));
   }
   renderEditor(path) {
-    const [file, text] = [
-      dropdown(Object.keys(this.files).map((name2) => [name2, name2])),
-      h("textarea", { rows: "16", spellcheck: "false" })
-    ];
+    const file = dropdown(Object.keys(this.files).map((name2) => [name2, name2]));
+    const text = h("textarea", { rows: "16", spellcheck: "false" });
     file.value = path;
     text.value = this.files[path] ?? "";
     file.onchange = () => {
@@ -10302,7 +10353,8 @@ var Draft = class {
   renderSummary(draft, discard) {
     const { me } = this.session;
     const { checked, first, separable, delayed = [] } = draft;
-    const [statusArea, replayed] = [new StatusArea(), h("div", "")];
+    const statusArea = new StatusArea();
+    const replayed = h("div", "");
     const bundles = first ? [first, draft] : [draft];
     const saveButton = ({ checked: { version, file } }) => statusArea.button(
       first ? t("saveVersion", version) : t("saveFile"),
@@ -10385,19 +10437,13 @@ var Draft = class {
 // src/policy/forms.ts
 function changeTab(summary, draft) {
   const { statusArea } = draft;
-  const [onList, address2, name2] = [
-    dropdown(summary.lists.map((item2) => [item2.name, item2.name])),
-    h("input", { required: "" }),
-    h("input", "")
-  ];
-  const [limit, max] = [
-    dropdown(summary.limits.map((one) => [one.id, `${one.id} (${limitQuantity(one, one.max)})`])),
-    h("input", { required: "", inputmode: "decimal" })
-  ];
-  const [entry, groups] = [
-    h("textarea", { required: "", rows: "5" }),
-    summary.groups.map((group) => [group, checkbox()])
-  ];
+  const onList = dropdown(summary.lists.map((item2) => [item2.name, item2.name]));
+  const address2 = h("input", { required: "" });
+  const name2 = h("input", "");
+  const limit = dropdown(summary.limits.map((one) => [one.id, `${one.id} (${limitQuantity(one, one.max)})`]));
+  const max = h("input", { required: "", inputmode: "decimal" });
+  const entry = h("textarea", { required: "", rows: "5" });
+  const groups = summary.groups.map((group) => [group, checkbox()]);
   const groupBoxes = groups.map(([group, box]) => checkboxField(t("addToGroup", group), box));
   const file = h("input", { type: "file", multiple: "" });
   file.onchange = () => statusArea.run(async () => {
@@ -10485,7 +10531,8 @@ function listCard({ name: list, denies, count: count3, payees, more }, draft) {
 }
 function payeesTab(lists, draft) {
   if (lists.length === 0) return card(t("payees"), empty(t("noLists"), t("noListsAdvice")));
-  const [statusArea, search] = [new StatusArea(), h("input", { type: "search", spellcheck: "false" })];
+  const statusArea = new StatusArea();
+  const search = h("input", { type: "search", spellcheck: "false" });
   const cards3 = (all) => all.map((list) => listCard(list, draft));
   const results = h("div", "", cards3(lists));
   const form = statusArea.form([field(t("payeeSearch"), search)], t("payeeFind"), "", async () => {
@@ -10522,7 +10569,8 @@ var VERSION = /^(\s*["']?version["']?\s*=\s*)[^\s#]+/m;
 function renewalForm(session, activeDigest, expires) {
   const { me } = session;
   if (!me.admin) return hint(t("renewalByAdmins"));
-  const [statusArea, start] = [new StatusArea(), h("input", { type: "date" })];
+  const statusArea = new StatusArea();
+  const start = h("input", { type: "date" });
   const renew = async () => {
     const prepared = await call("renewal", { start: start.value ? start.valueAsNumber : null });
     if ("pending" in prepared) return statusArea.show("warn", t("renewalPending", prepared.pending));
@@ -10574,8 +10622,10 @@ function rulesTab(rules2, vocabulary) {
     const text = [rule.source, ...[words.head, ...words.conditions].map(plainText)].join("\n").toLowerCase();
     return { rule, words, text };
   });
-  const [search, list] = [h("input", { type: "search" }), h("ul", "policy-list")];
-  const [count3, more] = [h("span", { class: "soft", "aria-live": "polite" }), h("button", "small", t("rulesMore"))];
+  const search = h("input", { type: "search" });
+  const list = h("ul", "policy-list");
+  const count3 = h("span", { class: "soft", "aria-live": "polite" });
+  const more = h("button", "small", t("rulesMore"));
   const show = (max) => {
     const terms = search.value.toLowerCase().split(/\s+/);
     const found = all.filter(({ text }) => terms.every((term) => text.includes(term)));
@@ -10626,7 +10676,9 @@ function limitsTab(limits) {
 
 // src/policy/screen.ts
 function switcher(all) {
-  const [bar, panel, built] = [h("div", ""), h("div", ""), /* @__PURE__ */ new Map()];
+  const bar = h("div", "");
+  const panel = h("div", "");
+  const built = /* @__PURE__ */ new Map();
   const show = (name2) => {
     const current = all.find((tab) => tab.name === name2) ?? all[0];
     if (!current) return;
@@ -10747,7 +10799,10 @@ var AUTO_REFRESHED = ["overview", "waiting", "request", "nodes"];
 var REFRESH_MS = 3e3;
 var PLACEHOLDER_AFTER_MS = 300;
 var [head2, main] = ["head", "main"].map((id) => document.getElementById(id));
-var [latestRender, timer, renderedText, renderedHash] = [0, 0, "", "never"];
+var latestRender = 0;
+var timer = 0;
+var renderedText = "";
+var renderedHash = "never";
 function content4(screen, nodeInfo, [first = "", second = ""], idle) {
   const session = nodeInfo;
   return {

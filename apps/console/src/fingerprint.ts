@@ -6,7 +6,8 @@ import type { Assertion } from "./passkey.js";
 export const PASSKEY_PREFIX = "passkey:";
 
 /** Six words of 11 bits each, as in libs/domain/src/request/passkey/mnemonic.rs. */
-const [WORDS, WORD_BITS] = [6, 11];
+const WORDS = 6;
+const WORD_BITS = 11;
 
 /** WebCrypto's parameters for ES256, EdDSA and RS256. */
 const ALGORITHMS = [

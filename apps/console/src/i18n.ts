@@ -58,7 +58,9 @@ const TIME_FORMAT = new Intl.DateTimeFormat(locale, {
   timeZoneName: "short",
 });
 const RELATIVE_FORMAT = new Intl.RelativeTimeFormat(locale, { numeric: "always" });
-const [MINUTE_MS, HOUR_MS, DAY_MS] = [60_000, 3_600_000, 86_400_000];
+const MINUTE_MS = 60_000;
+const HOUR_MS = 3_600_000;
+const DAY_MS = 86_400_000;
 
 /** A time in the device's zone, with that zone's name. */
 export const formatTime = (ms: number): string => TIME_FORMAT.format(ms);

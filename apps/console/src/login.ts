@@ -38,14 +38,16 @@ export function login(nodeInfo: NodeInfo): Child {
 }
 
 export function enrol(nodeInfo: NodeInfo): Child {
-  const [statusArea, result] = [new StatusArea(), h("div", "")];
+  const statusArea = new StatusArea();
+  const result = h("div", "");
   const person = h("input", {
     required: "",
     pattern: "[A-Za-z0-9._\\-]{1,64}",
     autocapitalize: "none",
     value: nodeInfo.me?.person ?? "",
   });
-  const [label, admin] = [h("input", { required: "", maxlength: "64" }), checkbox()];
+  const label = h("input", { required: "", maxlength: "64" });
+  const admin = checkbox();
   const submit = async () => {
     const passkey = {
       ...(await create(nodeInfo, person.value)),

@@ -33,7 +33,10 @@ const PLACEHOLDER_AFTER_MS = 300;
 
 const [head, main] = ["head", "main"].map((id) => document.getElementById(id)) as [HTMLElement, HTMLElement];
 
-let [latestRender, timer, renderedText, renderedHash] = [0, 0, "", "never"];
+let latestRender = 0;
+let timer = 0;
+let renderedText = "";
+let renderedHash = "never";
 
 function content(
   screen: Screen,

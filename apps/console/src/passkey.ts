@@ -85,7 +85,8 @@ export async function create(
   const credential = (await navigator.credentials.create({ publicKey })) as PublicKeyCredential;
   const response = credential.response as AuthenticatorAttestationResponse;
   const flags = new Uint8Array(response.getAuthenticatorData())[32] ?? 0;
-  const [id, key] = [toBase64(credential.rawId), toBase64(response.getPublicKey() ?? new ArrayBuffer(0))];
+  const id = toBase64(credential.rawId);
+  const key = toBase64(response.getPublicKey() ?? new ArrayBuffer(0));
   const touch = await getAssertion(nodeInfo, await contentDigest(ENROLMENT, fromBase64(key)), [id]);
   return { id, key, synced: (flags & BACKUP_ELIGIBLE) !== 0, touch };
 }

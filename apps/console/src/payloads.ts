@@ -68,7 +68,9 @@ export const NOTE_MAX_BYTES = 256;
 export const noteOf = (person: string, text = ""): string => `${person}, at the console${text && `: ${text}`}`;
 
 export function newHeader(session: Session, client: Client, text = "", validityMs = INTENT_VALIDITY_MS): IntentHeader {
-  const [id, from, note] = [toHex(random(16)), now(), noteOf(session.me.person, text)];
+  const id = toHex(random(16));
+  const from = now();
+  const note = noteOf(session.me.person, text);
   return { id, tenant: client.tenant, client: client.id, from, until: from + validityMs, min_bundle: 0, note };
 }
 

@@ -21,10 +21,8 @@ export function freezeOrVetoForm(
 ): Child {
   const { clients } = session.me;
   if (clients.length === 0) return h("p", "soft", t("operatorsOnly"));
-  const [statusArea, clientSelect] = [
-    new StatusArea(),
-    dropdown(clients.map(({ id, tenant }) => [id, `${id} (${tenant})`])),
-  ];
+  const statusArea = new StatusArea();
+  const clientSelect = dropdown(clients.map(({ id, tenant }) => [id, `${id} (${tenant})`]));
   const stop = async () => {
     const payloads = clients.filter(({ id }) => id === clientSelect.value).map(intent);
     const { not_told } = await send<{ not_told: string[] }>("stop", payloads, await sign(session, INTENT, payloads));

@@ -13,7 +13,8 @@ import { equal, hex, sha256 } from "./wire.js";
 import { childrenOf, outputKey } from "./xpub.js";
 
 /** The sizes of an Ed25519 or Taproot key, and of a compressed point. Anything longer is an HSM key's DER. */
-const [X_ONLY_BYTES, COMPRESSED_BYTES] = [32, 33];
+const X_ONLY_BYTES = 32;
+const COMPRESSED_BYTES = 33;
 
 /** The start of each family's CAIP-2 IDs. */
 const NAMESPACES = { evm: "eip155:", bitcoin: "bip122:", solana: "solana:", tron: "tron:" };
@@ -80,13 +81,15 @@ function checkedAddress(response: DeriveKeyResponse, { chain }: AddressParams, c
 }
 
 export async function deriveAddress(nodes: Nodes, name: string, params: AddressParams): Promise<Address> {
-  const [{ chain, xpub }, path] = [params, checkPath(params.path)];
+  const { chain, xpub } = params;
+  const path = checkPath(params.path);
   if (!Object.hasOwn(NAMESPACES, chain)) throw new UsageError('`chain` must be "evm", "bitcoin", "solana" or "tron"');
   if (chain === "solana" && xpub !== undefined) throw new UsageError("a Solana key has no xpub");
   const child = xpub === undefined ? undefined : childrenOf(xpub)(path);
   // An xpub names neither the Bitcoin address type nor the network.
   const wanted = child && chain !== "bitcoin" ? 1 : 2;
-  const [answers, errors] = [[] as Address[], [] as Refused[]];
+  const answers = [] as Address[];
+  const errors = [] as Refused[];
   // A node that the profile lists twice must not agree with itself.
   const links = [...new Map(nodes.links.map((link) => [link.endpoint.replace(/\/+$/, ""), link])).values()];
   for (const link of links) {

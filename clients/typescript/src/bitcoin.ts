@@ -57,16 +57,19 @@ export async function signPsbt(
   { chain, psbt }: { chain: string; psbt: Uint8Array | string },
   options: TransactionOptions = {},
 ): Promise<SignedPsbt> {
-  const [content, { path = [] }] = [typeof psbt === "string" ? Buffer.from(psbt.trim(), "base64") : psbt, key];
+  const content = typeof psbt === "string" ? Buffer.from(psbt.trim(), "base64") : psbt;
+  const { path = [] } = key;
   if (content.length > PSBT_MAX_BYTES) throw new UsageError("the PSBT exceeds 15 MiB; spend fewer coins at once");
-  const [keyAt, asked] = [pinnedKeys(key), parseArgument("`psbt` is not a valid PSBT", () => new Psbt(content))];
+  const keyAt = pinnedKeys(key);
+  const asked = parseArgument("`psbt` is not a valid PSBT", () => new Psbt(content));
   let final: { transaction: Uint8Array; id: string } | undefined;
   const check = async ({ signedPayload, finalTransaction, paths = [] }: Signed) => {
     // The node's paths are only hints: each key is derived from the pin.
     const below = paths
       .slice(0, KEYS_PER_INPUT_MAX * asked.inputCount)
       .filter((steps) => path.every((step, index) => steps[index] === step));
-    const [signed, keys] = [new Psbt(signedPayload), [keyAt(path)]];
+    const signed = new Psbt(signedPayload);
+    const keys = [keyAt(path)];
     for (const steps of below) keys.push(await setImmediate(keyAt(steps)));
     if (!(await asked.isSignedIn(signed, keys))) return false;
     final = finalTransaction.length > 0 ? signed.final() : undefined;
@@ -102,9 +105,11 @@ export async function signBitcoinMessage(
   const addresses = Address({ ...NETWORK, bech32: bech32Prefix(chain) });
   const lock = parseArgument("`address` is not an address on this chain", () => addresses.decode(address));
   if (lock?.type !== "wpkh" && lock?.type !== "tr") throw new UsageError("`address` must be a P2WPKH or P2TR address");
-  const [script, content] = [OutScript.encode(lock), Buffer.from(message)];
+  const script = OutScript.encode(lock);
+  const content = Buffer.from(message);
   const check = ({ signedPayload }: Signed) => {
-    const [[signature, publicKey, ...rest], transaction] = [RawWitness.decode(signedPayload), toSign(script, content)];
+    const [signature, publicKey, ...rest] = RawWitness.decode(signedPayload);
+    const transaction = toSign(script, content);
     if (!signature || rest.length > 0) return false;
     if (lock.type === "tr") {
       return (

@@ -14,7 +14,8 @@ import { base64url, hex, taggedHash } from "./wire.js";
 const TICKET_TYPE = "application/vnd.tally.ticket.v1+json";
 
 /** The longest life of a ticket that the collector accepts, and the size of its ID. */
-const [TICKET_MS, TICKET_ID_BYTES] = [30 * 60_000, 16];
+const TICKET_MS = 30 * 60_000;
+const TICKET_ID_BYTES = 16;
 
 /** The forms of a revealed number: their values in `TokenCallBody.form`, and what the result must look like. */
 const FORMS = {
@@ -90,7 +91,8 @@ export function tokenizeCall(
   { salt }: Seed,
 ): Call<TokenizeResponse, Tokenized> {
   checkLogged({ domain, note });
-  const [number, { subject = "", expiry }] = [exposed(card.number), card];
+  const number = exposed(card.number);
+  const { subject = "", expiry } = card;
   const [holder, transactionId, cvv] = [card.holder, card.transactionId, card.cvv].map((text) =>
     exposed<string | undefined>(text),
   );

@@ -158,7 +158,8 @@ export function holds(check: () => boolean): boolean {
 export function fromRpcError({ code, rawMessage, details, cause }: ConnectError, endpoint: string): Refused {
   const detail = (name: string) =>
     details.flatMap((one) => ("type" in one && one.type === `google.rpc.${name}` ? [decodeFields(one.value)] : []))[0];
-  const [info, retry] = [detail("ErrorInfo"), detail("RetryInfo")];
+  const info = detail("ErrorInfo");
+  const retry = detail("RetryInfo");
   const reason = info?.text(2) === "tally" ? info.text(1) : "";
   const metadata = Object.fromEntries((info?.parts[3] ?? []).map(decodeFields).map(({ text }) => [text(1), text(2)]));
   if (Object.hasOwn(REASONS, reason)) {

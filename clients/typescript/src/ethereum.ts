@@ -26,7 +26,8 @@ export type { Key };
 const RLP_LIST = 0xc0;
 
 /** An unsigned legacy transaction ends with its chain ID and two zeros, and `v` is 35 + 2 * ID + parity (EIP-155). */
-const [LEGACY_FIELDS, EIP155_V] = [6, 35n];
+const LEGACY_FIELDS = 6;
+const EIP155_V = 35n;
 
 export interface SignedTransaction {
   requestId: string;

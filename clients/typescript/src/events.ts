@@ -10,7 +10,8 @@ import { CALL_MS, type Link, type Nodes } from "./nodes.js";
 const OPEN_MS = 15_000;
 
 /** The pause before reconnecting. It doubles after each failure. */
-const [PAUSE_MS, PAUSE_MAX_MS] = [100, 5_000];
+const PAUSE_MS = 100;
+const PAUSE_MAX_MS = 5_000;
 
 export interface EventOptions {
   /** An event's `cursor`, a time in UTC such as "2026-12-01T08:00:00Z", or "beginning". The default is now. */
@@ -81,7 +82,8 @@ function parseCursor(cursor: string) {
 
 /** Decodes a page. Resuming from a cursor that is missing or goes back would skip or repeat events. */
 function decodePage({ events, cursor }: ReadEventsResponse, since: string, endpoint: string): TallyEvent[] {
-  const [from, to] = [parseCursor(since), parseCursor(cursor)];
+  const from = parseCursor(since);
+  const to = parseCursor(cursor);
   const advances = to && (!from || (from.node === to.node && (to.entry - from.entry || to.slot - from.slot) >= 0));
   const decoded: TallyEvent[] = [];
   const isEvent = (text: string) => {

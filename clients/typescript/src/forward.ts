@@ -16,7 +16,8 @@ import { encodeFields, taggedHash } from "./wire.js";
 import { sortedEntries } from "./wrapping.js";
 
 /** One attempt outlasts a node's 10 seconds to connect and 60 to wait. The total adds time to find the home node. */
-const [ATTEMPT_MS, TOTAL_MS] = [90_000, 120_000];
+const ATTEMPT_MS = 90_000;
+const TOTAL_MS = 120_000;
 
 /** The largest amount has 12 digits. */
 const AMOUNT_LIMIT = 10 ** 12;
@@ -75,7 +76,8 @@ export function signForward(profile: Profile, forward: Forward, options: Options
   if (typeof skipRepeatsCheck !== "boolean" || (skipRepeatsCheck && !repeats)) {
     throw new UsageError("`skipRepeatsCheck` must be a boolean, and needs `repeats`");
   }
-  const [salt, entries] = [randomBytes(SALT_BYTES), sortedEntries("values", forward.values ?? {})];
+  const salt = randomBytes(SALT_BYTES);
+  const entries = sortedEntries("values", forward.values ?? {});
   const commitment = taggedHash("tally/v1/forward-values", salt, subject, ...entries.flat());
   const body = encodeFields(token, route, amount ?? 0, currency, commitment, repeats ? idBytes(repeats) : "");
   const fields = { action: IntentAction.REVEAL, key: domain, kind: IntentKind.KEY_END, purpose: KeyPurpose.TOKENIZE };
@@ -87,11 +89,9 @@ export function signForward(profile: Profile, forward: Forward, options: Options
 }
 
 export async function sendForward(nodes: Nodes, signed: StoredForward, options: Options): Promise<Forwarded> {
-  const [{ requestId, domain }, bytes, { waitMs = 0, timeoutMs = TOTAL_MS }] = [
-    signed,
-    exposed(signed.request),
-    options,
-  ];
+  const { requestId, domain } = signed;
+  const bytes = exposed(signed.request);
+  const { waitMs = 0, timeoutMs = TOTAL_MS } = options;
   if (!(bytes instanceof Uint8Array)) {
     throw new UsageError(
       "`forward` takes the result of `signForward`; to store that, save the bytes of `request.expose()`",

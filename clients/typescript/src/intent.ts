@@ -24,7 +24,8 @@ const WINDOW_MAX_MS = 7 * DEFAULT_WINDOW_MS;
 /** Limits that nodes enforce: envelope size, note size, and validity period without and with approval. */
 const ENVELOPE_MAX_BYTES = 64 * 1024;
 const NOTE_MAX_BYTES = 256;
-const [SHORT_MAX_MS, LONG_MAX_MS] = [10 * 60_000, DEFAULT_WINDOW_MS];
+const SHORT_MAX_MS = 10 * 60_000;
+const LONG_MAX_MS = DEFAULT_WINDOW_MS;
 
 /** The size limit of content that is uploaded beside its intent. */
 const CONTENT_MAX_BYTES = 16 * 1024 * 1024;
@@ -40,7 +41,8 @@ const RECEIVING_PATHS_MAX = 500;
 const KIND_EXACT = 22;
 
 /** The validity period is backdated to tolerate a client clock that runs ahead. */
-const [BACKDATE_MIN_MS, BACKDATE_MAX_MS] = [2_000, 299_000];
+const BACKDATE_MIN_MS = 2_000;
+const BACKDATE_MAX_MS = 299_000;
 
 /** The content type (`IntentBody.kind` in types.proto). */
 export enum Kind {

@@ -100,11 +100,13 @@ function payloadOf({ claims, lifetimeSeconds }: JwtParams, { nowMs, salt }: Seed
 }
 
 export function jwtCall(name: string, publicKey: PublicKey, params: JwtParams, seed: Seed): Call<SignResponse, Jwt> {
-  const [key, { algorithm }] = [parsePublicKey(publicKey), params];
+  const key = parsePublicKey(publicKey);
+  const { algorithm } = params;
   if (!Object.hasOwn(ALGORITHMS, algorithm) || !ALGORITHMS[algorithm].fits(key)) {
     throw new UsageError("`algorithm` must be ES256 for a P-256 key, or RS256 or PS256 for an RSA key");
   }
-  const [header, { payload, facts }] = [{ alg: algorithm, typ: "JWT", kid: thumbprint(key) }, payloadOf(params, seed)];
+  const header = { alg: algorithm, typ: "JWT", kid: thumbprint(key) };
+  const { payload, facts } = payloadOf(params, seed);
   const input = Buffer.from([header, payload].map((part) => base64url(JSON.stringify(part))).join("."));
   if (input.length > SIGNING_INPUT_MAX_BYTES) throw new UsageError("the encoded header and claims exceed 16 KiB");
   const body = create(JwtBodySchema, { ...facts, algorithm, type: header.typ, digest: sha256(input) });

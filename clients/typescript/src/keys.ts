@@ -72,7 +72,8 @@ export interface CreatedKey extends KeyInfo {
 function decodeKey(name: string, key: ProtoKey | undefined): KeyInfo {
   if (key?.name !== name) throw new WrongAnswer(`the node did not return the key ${name}`);
   const { state, backing, participants, home, publicKey, pem, xpub, evmAddress, network, imported, ceremony } = key;
-  const [scheme, purpose] = [key.exactScheme || key.scheme, key.exactPurpose || key.purpose];
+  const scheme = key.exactScheme || key.scheme;
+  const purpose = key.exactPurpose || key.purpose;
   const holders = { backing, threshold: key.t, participants, home };
   return { name, scheme, purpose, state, ...holders, publicKey, pem, xpub, evmAddress, network, imported, ceremony };
 }
@@ -107,7 +108,8 @@ async function thresholdFields(nodes: Nodes, key: string, spec: ThresholdKeySpec
   const scheme = numberOf("scheme of a threshold key", THRESHOLD_SCHEMES, spec.scheme);
   const purpose = numberOf("purpose of a threshold key", THRESHOLD_PURPOSES, spec.purpose);
   const { role, peers } = await status(nodes, key);
-  const [t, n] = [spec.threshold, [{ role }, ...peers].filter((node) => node.role === "signer").length];
+  const t = spec.threshold;
+  const n = [{ role }, ...peers].filter((node) => node.role === "signer").length;
   if (t < 2 || t > n) throw new UsageError(`\`threshold\` must be from 2 to ${n}, the number of signers`);
   const content = toBinary(KeySpecBodySchema, create(KeySpecBodySchema, { scheme, t, n, purpose }));
   return { action: IntentAction.CREATE_KEY, key, kind: IntentKind.KEY_SPEC, content, purpose };

@@ -21,7 +21,8 @@ export const [CALL_MS, READ_MS] = [45_000, 5_000];
 /** Two attempts at each of three nodes. More would only delay the error. */
 const ATTEMPTS_MAX = 6;
 /** Backoff starts with the second pass over the nodes and doubles with each pass. */
-const [BACKOFF_MS, BACKOFF_MAX_MS] = [150, 2_000];
+const BACKOFF_MS = 150;
+const BACKOFF_MAX_MS = 2_000;
 /** Upper bound on a retry delay that a node requests. */
 const RETRY_AFTER_MAX_MS = 10_000;
 /** Long enough for the leader to time out a session with an unresponsive signer. */
@@ -43,7 +44,8 @@ function connect(profile: Profile, endpoint: string) {
   const slow = new Http2SessionManager(endpoint, { pingIntervalMs: PING_MS }, profile.tls());
   const over = (sessionManager: Http2SessionManager) =>
     createGrpcTransport({ baseUrl: endpoint, sessionManager, readMaxBytes: RESPONSE_MAX_BYTES });
-  const [transport, slowTransport] = [over(quick), over(slow)];
+  const transport = over(quick);
+  const slowTransport = over(slow);
   const service = {
     ...createClient(SigningService, transport),
     ...createClient(ContentService, transport),
@@ -129,16 +131,21 @@ export class Nodes {
 
   /** Retries until the outcome is final, starting with the node that last succeeded for the key. */
   async call<T>(key: string, send: Send<T>, ms: number, attemptMs = ATTEMPT_MS): Promise<T> {
-    const [deadline, count] = [performance.now() + ms, this.links.length];
+    const deadline = performance.now() + ms;
+    const count = this.links.length;
     let first = this.#preferredNode.get(key) ?? 0;
     let bestError = unreachable("timed out", "the cluster");
-    let [attemptsMax, quorumErrors, retryAfter, home] = [ATTEMPTS_MAX, 0, 0, -1];
+    let attemptsMax = ATTEMPTS_MAX;
+    let quorumErrors = 0;
+    let retryAfter = 0;
+    let home = -1;
     // A call skips at most one stalled disk and then waits, because all disks may be slow together.
     let maySkip = count > 1;
     const sendOne: Send<T> = (service, options) =>
       send(service, maySkip && home < 0 ? { ...options, headers: { "tally-failover": "1" } } : options);
     for (let attempts = 0; attempts < attemptsMax; attempts++) {
-      const [rounds, jitter] = [Math.floor(attempts / count), Math.random() / 2];
+      const rounds = Math.floor(attempts / count);
+      const jitter = Math.random() / 2;
       const backoff = rounds > 0 ? Math.min(BACKOFF_MS * 2 ** (rounds - 1), BACKOFF_MAX_MS) * (0.5 + jitter) : 0;
       const pause = retryAfter * (1 + jitter) || backoff;
       const index = home < 0 ? (first + attempts) % count : home;

@@ -10,13 +10,17 @@ import type { Nodes } from "./nodes.js";
 import { decodeFields, equal, hex, sha256 } from "./wire.js";
 
 /** The timeout of one call, in which a node may read its archive, and the pause between two passes over the nodes. */
-const [PROOF_MS, POLL_MS] = [20_000, 1_000];
+const PROOF_MS = 20_000;
+const POLL_MS = 1_000;
 
 /** A checkpoint has at most 100 signatures, including the node's own. */
 const COSIGNATURES_MAX = 99;
 
 /** Field numbers of `Entry` and `CompletedBody` in entry.proto. */
-const [COMPLETED, TENANT, REQUEST_ID, INTENT_DIGEST] = [16, 1, 2, 3];
+const COMPLETED = 16;
+const TENANT = 1;
+const REQUEST_ID = 2;
+const INTENT_DIGEST = 3;
 
 /** A proof whose signatures are not verified yet. Store `text` as FILE and `intent` as FILE.intent, and run
  * `tally audit proof FILE`. */

@@ -139,7 +139,8 @@ export class Psbt {
   async isSignedIn(signed: Psbt, keys: Uint8Array[]): Promise<boolean> {
     if (!isDeepStrictEqual(this.#unsignedPart, signed.#unsignedPart)) return false;
     const coins = this.#inputs.map((input) => getPrevOut(input));
-    const [digests, ours] = [digestsOf(this.#transaction.unsignedTx, coins), new Signers(keys)];
+    const digests = digestsOf(this.#transaction.unsignedTx, coins);
+    const ours = new Signers(keys);
     let added = 0;
     for (const [index, before] of this.#inputs.entries()) {
       // A large sweep takes seconds, which must not stall the application's other calls.
@@ -160,7 +161,8 @@ export class Psbt {
 
   /** The transaction that the signatures complete. Throws if some are missing. */
   final(): { transaction: Uint8Array; id: string } {
-    const [unsigned, spends] = [RawTx.decode(this.#transaction.unsignedTx), this.#inputs.map(finalized)];
+    const unsigned = RawTx.decode(this.#transaction.unsignedTx);
+    const spends = this.#inputs.map(finalized);
     const inputs = unsigned.inputs.map((input, index) => ({
       ...input,
       finalScriptSig: spends[index]?.finalScriptSig ?? input.finalScriptSig,

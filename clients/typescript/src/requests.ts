@@ -66,7 +66,8 @@ export function decodeSigned(requestId: string, response: SignResponse): Signed 
 }
 
 function decodeRequest(requestId: string, proto: ProtoRequest): Request {
-  const [state, approval] = [STATES[proto.state] ?? "received", proto.pending?.state ?? ""];
+  const state = STATES[proto.state] ?? "received";
+  const approval = proto.pending?.state ?? "";
   const isEnded = state === "waiting" && ["rejected", "cancelled", "expired"].includes(approval);
   const approvals = (proto.pending ?? proto).said.filter(({ verdict }) => verdict === "approved");
   const needs = state === "waiting" && !isEnded ? (proto.pending?.needs ?? []) : [];

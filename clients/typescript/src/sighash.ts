@@ -31,7 +31,9 @@ const outpoint = ({ txid, index }: Input) => Buffer.concat([Buffer.from(txid).re
 
 export function digestsOf(unsigned: Uint8Array, coins: Coin[]) {
   const transaction = RawTx.decode(unsigned);
-  const [{ inputs }, version, lockTime] = [transaction, uint32(transaction.version), uint32(transaction.lockTime)];
+  const { inputs } = transaction;
+  const version = uint32(transaction.version);
+  const lockTime = uint32(transaction.lockTime);
   const hashAll = <T>(items: T[], encode: (item: T) => Uint8Array) => sha256(Buffer.concat(items.map(encode)));
   const outpoints = hashAll(inputs, outpoint);
   const sequences = hashAll(inputs, ({ sequence }) => uint32(sequence));
@@ -40,7 +42,8 @@ export function digestsOf(unsigned: Uint8Array, coins: Coin[]) {
   const scripts = hashAll(coins, ({ script }) => VarBytes.encode(script));
   const inputAt = (index: number) => inputs[index] as Input;
   // The inputs follow the version and their count. Without its script, each is an outpoint, a zero and a sequence.
-  const [outpointBytes, inputBytes] = [36, 41];
+  const outpointBytes = 36;
+  const inputBytes = 41;
   const inputsAt = version.length + CompactSizeLen.encode(inputs.length).length;
   return {
     /** Each digest covers the transaction with the input's script in its place. */

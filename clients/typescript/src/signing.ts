@@ -29,7 +29,8 @@ export async function sign(
   check: Check,
   options: TransactionOptions,
 ): Promise<Signed> {
-  const [requestId, { waitMs = 0 }] = [requestIdOf(options), options];
+  const requestId = requestIdOf(options);
+  const { waitMs = 0 } = options;
   const { fields, detached } = fittedFields(sender.nodes.profile, params, options);
   let mismatch = wrongSignature("request", params.key);
   const lookUp = (error: unknown) => {
@@ -86,7 +87,8 @@ async function signedDespite(sender: Sender, requestId: string, denial: Refused)
 }
 
 async function waitForResult(sender: Sender, requestId: string, fields: IntentFields, ms: number, mismatch: Error) {
-  const [deadline, earlier] = [performance.now() + ms, sender.unsigned.get(requestId)];
+  const deadline = performance.now() + ms;
+  const earlier = sender.unsigned.get(requestId);
   const isOtherContent = earlier !== undefined && earlier.fingerprint !== fingerprintOf(fields);
   for (;;) {
     const status = await findRequest(sender.nodes, requestId).catch((error) => {

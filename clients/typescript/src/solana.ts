@@ -10,10 +10,12 @@ import type { Signed } from "./requests.js";
 import { ed25519Verifier } from "./verify.js";
 import { equal } from "./wire.js";
 
-const [KEY_BYTES, SIGNATURE_BYTES] = [32, 64];
+const KEY_BYTES = 32;
+const SIGNATURE_BYTES = 64;
 
 /** A message's accounts follow three counts and their own number. A versioned message has one more byte in front. */
-const [ACCOUNTS_AT, VERSIONED] = [4, 0x80];
+const ACCOUNTS_AT = 4;
+const VERSIONED = 0x80;
 
 /** The size of a network packet. A longer off-chain message has another format. */
 const PACKET_BYTES = 1232;
@@ -119,7 +121,8 @@ export async function signSolanaMessage(
   { chain, message }: { chain: string; message: string },
   options: Options = {},
 ): Promise<SignedSolanaMessage> {
-  const [pinned, content] = [publicKeyOf(address), Buffer.from(message)];
+  const pinned = publicKeyOf(address);
+  const content = Buffer.from(message);
   const length = Buffer.of(content.length & 0xff, content.length >> 8);
   const framed = (format: number) => Buffer.concat([OFF_CHAIN, Buffer.of(format, 1), pinned, length, content]);
   // The narrowest format that holds the text: printable ASCII, UTF-8 within a packet, or longer UTF-8.

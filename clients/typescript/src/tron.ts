@@ -9,7 +9,8 @@ import type { Signed } from "./requests.js";
 import { encodeFields, equal, hex, sha256 } from "./wire.js";
 
 /** A signature is r, s and v, which is the recovery ID plus 27. */
-const [SIGNATURE_BYTES, V_OFFSET] = [65, 27];
+const SIGNATURE_BYTES = 65;
+const V_OFFSET = 27;
 
 /** The size of an address with its prefix. */
 const ADDRESS_BYTES = 21;
@@ -76,6 +77,7 @@ export async function signTronTransaction(
   const check = ({ signedPayload }: Signed) => isSignedBy(address, content, signedPayload);
   const params = { key, path, chain, kind: Kind.TronTransaction, content };
   const { requestId, rule, signedPayload } = await client.sign(params, check, options);
-  const [transactionId, signature] = [hex(sha256(content)), hex(signedPayload.subarray(-SIGNATURE_BYTES))];
+  const transactionId = hex(sha256(content));
+  const signature = hex(signedPayload.subarray(-SIGNATURE_BYTES));
   return { requestId, rule, transactionId, signature, signedTransaction: hex(signedPayload) };
 }

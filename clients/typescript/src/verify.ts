@@ -13,7 +13,9 @@ export type PublicKey = Uint8Array | string | KeyObject;
 type Verifier = (signature: Uint8Array) => boolean;
 
 /** The size of an Ed25519 or Taproot key, of a SHA-256 digest, and of the nodes' PSS salt. */
-const [RAW_KEY_BYTES, DIGEST_BYTES, PSS_SALT_BYTES] = [32, 32, 32];
+const RAW_KEY_BYTES = 32;
+const DIGEST_BYTES = 32;
+const PSS_SALT_BYTES = 32;
 
 /** The DER that precedes a SHA-256, SHA-384 or SHA-512 digest in a PKCS #1 v1.5 signature (RFC 8017, section 9.2). */
 const DIGEST_INFO: Record<number, string> = {
@@ -92,7 +94,8 @@ function isPkcs1(key: KeyObject, digest: Uint8Array, signature: Uint8Array): boo
 /** EMSA-PSS-VERIFY with SHA-256 (RFC 8017, section 9.1.2), for a modulus of whole bytes. */
 function isPss(key: KeyObject, digest: Uint8Array, signature: Uint8Array): boolean {
   const encoded = Buffer.from(openSignature(key, signature, constants.RSA_NO_PADDING));
-  const [masked, hash] = [encoded.subarray(0, -DIGEST_BYTES - 1), encoded.subarray(-DIGEST_BYTES - 1, -1)];
+  const masked = encoded.subarray(0, -DIGEST_BYTES - 1);
+  const hash = encoded.subarray(-DIGEST_BYTES - 1, -1);
   const maskBlock = (_: unknown, counter: number) => sha256(Buffer.concat([hash, Buffer.of(0, 0, 0, counter)]));
   const mask = Buffer.concat(Array.from({ length: Math.ceil(masked.length / DIGEST_BYTES) }, maskBlock));
   const block = masked.map((byte, index) => byte ^ (mask.readUInt8(index) & (index === 0 ? 0x7f : 0xff)));

@@ -37,7 +37,8 @@ export function tallyAccount(client: Client, key: AccountKey, options: Transacti
     },
     async signTransaction(transaction, { serializer = serializeTransaction } = {}) {
       const unsigned = await serializer(transaction);
-      const [hash, paying] = [keccak256(unsigned), withPayeePath(key, transaction, options)];
+      const hash = keccak256(unsigned);
+      const paying = withPayeePath(key, transaction, options);
       const signed = await sign(Kind.EvmTransaction, toBytes(unsigned), hash, transaction.chainId, paying);
       return await serializer(transaction, parseSignature(signed));
     },

@@ -18,7 +18,8 @@ export const byBytes = (one: string, other: string): number => Buffer.compare(Bu
 
 /** The SHA-256 of a tag and of fields, each preceded by its length as eight big-endian bytes. */
 export function taggedHash(tag: string, ...fields: (Uint8Array | string)[]): Uint8Array {
-  const [hash, length] = [createHash("sha256"), Buffer.alloc(8)];
+  const hash = createHash("sha256");
+  const length = Buffer.alloc(8);
   for (const field of [tag, ...fields]) {
     length.writeBigUInt64BE(BigInt(Buffer.byteLength(field)));
     hash.update(length).update(field);
@@ -41,7 +42,9 @@ export function encodeFields(...fields: (Uint8Array | string | number)[]): Uint8
 
 /** Decodes the varint and length-delimited fields of a message, indexed by field number. */
 export function decodeFields(message: Uint8Array = new Uint8Array()) {
-  const [reader, numbers, parts] = [new BinaryReader(message), [] as number[], [] as Uint8Array[][]];
+  const reader = new BinaryReader(message);
+  const numbers = [] as number[];
+  const parts = [] as Uint8Array[][];
   while (reader.pos < reader.len) {
     const [field, type] = reader.tag();
     if (type === WireType.Varint) numbers[field] = Number(reader.int64());

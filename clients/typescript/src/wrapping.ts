@@ -10,16 +10,22 @@ import type { Call, Seed } from "./sender.js";
 import { base64url, byBytes, sha256, taggedHash } from "./wire.js";
 
 /** The beginning of wrapped data as text, which `tally wrap` also writes, and as bytes. */
-const [PREFIX, MAGIC] = ["tally-wrap:v1:", "tlyw\x01"];
+const PREFIX = "tally-wrap:v1:";
+const MAGIC = "tlyw\x01";
 
 /** The default fits AES-256 and ChaCha20. The bounds are those of the nodes. */
-const [DATA_KEY_BYTES, DATA_KEY_MIN_BYTES, DATA_KEY_MAX_BYTES] = [32, 16, 64];
+const DATA_KEY_BYTES = 32;
+const DATA_KEY_MIN_BYTES = 16;
+const DATA_KEY_MAX_BYTES = 64;
 
 /** The nodes' limits for a plaintext, and for its wrapped form. */
-const [PLAINTEXT_MAX_BYTES, WRAPPED_MAX_BYTES] = [4096, 4320];
+const PLAINTEXT_MAX_BYTES = 4096;
+const WRAPPED_MAX_BYTES = 4320;
 
 /** After the KEK's name, wrapped data has the KEK's version, the KEK's ID, and the plaintext's length. */
-const [VERSION_BYTES, ID_BYTES, LENGTH_BYTES] = [4, 16, 2];
+const VERSION_BYTES = 4;
+const ID_BYTES = 16;
+const LENGTH_BYTES = 2;
 
 /** An encryption context. Unwrapping needs the same one. It is logged, so it must hold no secrets. */
 export type Context = Record<string, string>;
@@ -69,7 +75,8 @@ function readWrapped(
   response: WrapResponse | RewrapResponse | GenerateDataKeyResponse,
   requestId: string,
 ): Wrapped {
-  const [{ rule, version, wrapped }, label] = [response, labelOf(response.wrapped)];
+  const { rule, version, wrapped } = response;
+  const label = labelOf(response.wrapped);
   if (label?.kek !== kek || label.length !== length || label.version !== version) {
     throw new WrongAnswer(`the result is not ${length} bytes wrapped by the KEK ${kek}`);
   }

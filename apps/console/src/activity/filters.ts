@@ -78,7 +78,8 @@ export class FilterForm {
     this.names = namesFor(kind);
     this.addOptions("state", STATES[kind]);
     for (const name of this.names) {
-      const [input, value] = [this.inputs[name], query.get(name) ?? ""];
+      const input = this.inputs[name];
+      const value = query.get(name) ?? "";
       // A link may name a key that has no requests yet. Ignoring it would show the requests of all keys.
       if (Object.hasOwn(LABELS, name)) this.addOptions(name as keyof typeof LABELS, [value]);
       input.value = value;

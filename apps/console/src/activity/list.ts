@@ -105,7 +105,8 @@ class Search {
 export function activity(queryText: string): Child {
   const query = new URLSearchParams(queryText);
   const kind = KINDS.find((kind) => kind === query.get("kind")) ?? "payment";
-  const [kinds, results] = [h("div", ""), h("div", "")];
+  const kinds = h("div", "");
+  const results = h("div", "");
   const search = (alongside?: Promise<unknown>): Filters => {
     const filters = form.read();
     const tab = (to: Kind) => ({

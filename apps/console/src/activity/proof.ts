@@ -10,7 +10,8 @@ type Offer = "with_intent" | "without_intent" | "not_confirmed" | "operators_onl
 
 function content({ tenant, id, client }: ActivityEntry, offer: Offer): Child {
   if (offer !== "with_intent" && offer !== "without_intent") return h("p", "soft", t(`proof ${offer}`, client));
-  const [status, name] = [new StatusArea(), `${id}.tlog-proof`];
+  const status = new StatusArea();
+  const name = `${id}.tlog-proof`;
   const fetchFiles = () => call<{ proof: string; intent: string | null }>("proof", { tenant, id });
   // Browsers ask before one click saves several files, so each file has a button.
   const saveProof = async () => download(name, "application/octet-stream", [(await fetchFiles()).proof]);

@@ -173,7 +173,9 @@ function meanings(tables: Table[]): Record<string, string> {
 export function reports(): Child {
   const day = (ms: number) =>
     h("input", { type: "date", required: "", value: new Date(ms).toISOString().slice(0, 10) });
-  const [since, until, statusArea] = [day(now() - 29 * DAY_MS), day(now()), new StatusArea()];
+  const since = day(now() - 29 * DAY_MS);
+  const until = day(now());
+  const statusArea = new StatusArea();
   const result = h("div", "", loading());
   const generate = async () => {
     const period = { since: since.valueAsNumber, until: until.valueAsNumber + DAY_MS, language };

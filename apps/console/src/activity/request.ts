@@ -41,7 +41,8 @@ function facts(entry: ActivityEntry): Child {
 }
 
 function entryCard(entry: ActivityEntry, denial: Child): HTMLElement {
-  const [totals, action] = [amounts(entry), actionWords(entry)];
+  const totals = amounts(entry);
+  const action = actionWords(entry);
   const title =
     totals.length > 0 ? h("h2", "amount", userText(formatList(totals))) : h("h2", "verdict", userText(action));
   const detail = stateDetail(entry);

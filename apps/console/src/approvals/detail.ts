@@ -26,7 +26,9 @@ async function reject(session: Session, request: PendingRequest, reason: string)
 
 /** Approve and Reject. Reject replaces both with a form that asks for the reason. */
 function decision(session: Session, request: PendingRequest): Child {
-  const [approval, rejection, reason] = [new StatusArea(), new StatusArea(), h("input", { required: "" })];
+  const approval = new StatusArea();
+  const rejection = new StatusArea();
+  const reason = h("input", { required: "" });
   const canApprove = request.state === "waiting" && !request.approved.includes(session.me.person);
   const open = h("button", { type: "button", class: "danger" }, t("approvalReject"));
   const back = h("button", { type: "button" }, t("approvalBack"));
@@ -72,7 +74,8 @@ function cancelForm(session: Session, request: PendingRequest): Child {
 /** `request.text` must be complete. */
 export function pendingDetail(session: Session, request: PendingRequest): HTMLElement {
   const { person, clients } = session.me;
-  const [isApprover, operates] = [request.asked.includes(person), clients.some(({ id }) => id === request.client)];
+  const isApprover = request.asked.includes(person);
+  const operates = clients.some(({ id }) => id === request.client);
   // An approved request that is held up, for example by a limit, can still be rejected.
   const isBeingSigned = request.state === "approved" && !request.reason && !request.stopped;
   return h(

@@ -36,7 +36,8 @@ function counterparty({ payments, lines }: ApprovalText): Child {
 
 function row(request: PendingRequest, box: Child): Child[] {
   const text = parseApprovalText(request.text);
-  const [tone, [chain]] = [severity(request, text), find(text.headline, "chain")];
+  const tone = severity(request, text);
+  const [chain] = find(text.headline, "chain");
   const link = h("a", { href: linkTo(request), class: "clamped", "data-step": "" }, userText(title(text)));
   const place = chain && text.payments.length > 0 ? [lineText(chain), request.key] : [request.key];
   const mark = tone && badge(tone, t(tone === "bad" ? "approvalWarning" : "approvalCheck"));
@@ -81,7 +82,8 @@ type Review = (requests: PendingRequest[]) => void;
 
 /** The requests that need the user's approval, each with a box that selects it for a batch. */
 function selectable(requests: PendingRequest[], count: number, main: HTMLElement, onReview: Review): HTMLElement {
-  const [selected, bar] = [new Set<PendingRequest>(), h("div", { class: "decision", hidden: "" })];
+  const selected = new Set<PendingRequest>();
+  const bar = h("div", { class: "decision", hidden: "" });
   const reviewButton = h("button", { type: "button", class: "primary" });
   reviewButton.onclick = () => onReview(requests.filter((request) => selected.has(request)));
   const box = (request: PendingRequest) => {
@@ -120,7 +122,8 @@ export async function waiting(session: Session, main: HTMLElement, position: str
     );
   const mine = page.requests.filter(({ approved }) => !approved.includes(person));
   const others = page.requests.filter(({ approved }) => approved.includes(person));
-  const [list, batch] = [h("div", ""), h("div", "")];
+  const list = h("div", "");
+  const batch = h("div", "");
   const onReview: Review = (requests) => {
     const showList = (isList: boolean) => {
       list.hidden = !isList;

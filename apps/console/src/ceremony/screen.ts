@@ -10,7 +10,8 @@ import { renderRecord } from "./record.js";
 import { type OpenedFile, openSigningFile, type Person, peopleOf, Refusal, type SigningFile } from "./signing-file.js";
 
 function newPasskey(nodeInfo: NodeInfo): Child {
-  const [statusArea, result] = [new StatusArea(), h("div", "")];
+  const statusArea = new StatusArea();
+  const result = h("div", "");
   const person = h("input", { required: "", pattern: "[A-Za-z0-9][A-Za-z0-9._\\-]{0,63}", autocapitalize: "none" });
   const submit = async () => {
     const passkey = await create(nodeInfo, `${person.value} (${t("ceremony")})`);
@@ -97,7 +98,8 @@ async function renderActions(
 
 /** The record and its buttons are one element, so that a button can never sign another record than the one above it. */
 async function renderFile(nodeInfo: NodeInfo, opened: OpenedFile): Promise<HTMLElement> {
-  const [statusArea, actions] = [new StatusArea(), h("div", { tabindex: "-1" })];
+  const statusArea = new StatusArea();
+  const actions = h("div", { tabindex: "-1" });
   const onSigned = async (file: SigningFile) => {
     fill(actions, await renderActions(nodeInfo, { ...opened, file }, statusArea, onSigned)).focus();
   };
@@ -106,7 +108,8 @@ async function renderFile(nodeInfo: NodeInfo, opened: OpenedFile): Promise<HTMLE
 }
 
 export function ceremony(nodeInfo: NodeInfo): Child {
-  const [statusArea, shown] = [new StatusArea(), h("div", "")];
+  const statusArea = new StatusArea();
+  const shown = h("div", "");
   const input = h("input", { type: "file" });
   const open = async (blob: Blob) => {
     fill(shown);

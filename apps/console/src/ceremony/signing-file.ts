@@ -123,7 +123,8 @@ async function readText(blob: Blob): Promise<string> {
 export async function openSigningFile(blob: Blob): Promise<OpenedFile> {
   const file: SigningFile | null = blob.size <= FILE_MAX_BYTES ? JSON.parse(await readText(blob)) : null;
   if (file?.format !== FORMAT) throw new Refusal(t("notSigningFile"));
-  const [{ mode, record, digest }, first] = [await decode(file.record), await decode(file.opening)];
+  const { mode, record, digest } = await decode(file.record);
+  const first = await decode(file.opening);
   const named = record.kind === "opening" ? toHex(digest) : record.body.opening;
   if (first.record.kind !== "opening" || first.mode !== mode || named !== toHex(first.digest))
     throw new Refusal(t("otherOpening"));

@@ -75,7 +75,8 @@ function pathSection({ path, role, addresses }: PathAddresses, qrCodes: QrCodes 
 
 function deriveForm(name: string, qrCodes: QrCodes | null): Child {
   const input = h("input", { placeholder: "m/0/7", required: "", autocapitalize: "off", spellcheck: "false" });
-  const [status, result] = [new StatusArea(), h("div", { "aria-live": "polite" })];
+  const status = new StatusArea();
+  const result = h("div", { "aria-live": "polite" });
   const form = status.form([field(t("keysDerivePath"), input)], t("keysDerive"), "", async () => {
     // An earlier address must not stay below a path that it does not belong to.
     fill(result);

@@ -24,7 +24,8 @@ function holderState({ share, barred }: Holder): Child {
 
 function holdersCard({ key, holders }: KeyDetails, thisNode: string): Child {
   if (key.backup === null) return null;
-  const [needed, available] = [key.threshold?.[0] ?? 1, holders.filter(isAvailable).length];
+  const needed = key.threshold?.[0] ?? 1;
+  const available = holders.filter(isAvailable).length;
   const row = (holder: Holder): Child[] => {
     const { node, url, backup } = holder;
     const isOld = backup === "backed_up" && holder.barred === "away";
@@ -105,7 +106,8 @@ export async function keyDetail(session: Session, name: string): Promise<Child> 
     throw error;
   });
   if (!found) return [back, h("div", "card", empty(t("keysNotFound"), t("keysNotFoundAdvice")))];
-  const [addresses, holders] = [addressesCard(found, session.node), holdersCard(found, session.node)];
+  const addresses = addressesCard(found, session.node);
+  const holders = holdersCard(found, session.node);
   const [first, second] = addresses
     ? [addresses, [balancesCard(found.key), holders, factsCard(found)]]
     : [factsCard(found), [balancesCard(found.key), holders, versionsCard(found)]];

@@ -51,7 +51,8 @@ export class PagedList<T extends Page> {
   }
 
   show(page: T): HTMLElement {
-    const [{ offset }, { matches, page_size }] = [this.position, page];
+    const { offset } = this.position;
+    const { matches, page_size } = page;
     const end = Math.min(offset + page_size, matches);
     const turn = (label: string, to: number, isPossible: boolean) => {
       const button = new StatusArea().button(label, "small", () => this.load(to).then(() => this.element.focus()));

@@ -52,7 +52,8 @@ export async function keys(session: Session, name: string): Promise<Child> {
       "card",
       empty(t("keysNone"), withCode(t(first.backups.may_lack_keys ? "keysMayLack" : "keysNoneAdvice"))),
     );
-  const [list, lacksBackup] = [new PagedList(position, fetchPage, keyTable), checkbox()];
+  const list = new PagedList(position, fetchPage, keyTable);
+  const lacksBackup = checkbox();
   lacksBackup.checked = position.lacks_backup;
   lacksBackup.oninput = () => {
     position.lacks_backup = lacksBackup.checked;

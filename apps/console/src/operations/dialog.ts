@@ -39,7 +39,8 @@ export function whoCan(session: Session, { clients, by_passkey }: Authority, act
 export function openDialog(title: string): HTMLElement {
   const main = document.getElementById("main") as HTMLElement;
   const close = h("button", { type: "button", class: "small" }, t("opsClose"));
-  const [body, heading] = [h("div", ""), h("h2", { id: "dialog-title" }, title)];
+  const body = h("div", "");
+  const heading = h("h2", { id: "dialog-title" }, title);
   const dialog = h(
     "dialog",
     { class: "card", "aria-labelledby": heading.id },

@@ -61,7 +61,8 @@ function confirmation(session: Session, key: string, authority: Authority): Chil
 
 export function openFreezeDialog(session: Session): void {
   const body = openDialog(t("opsFreezeTitle"));
-  const [status, results] = [new StatusArea(), h("div", { class: "key-choices", "aria-live": "polite" })];
+  const status = new StatusArea();
+  const results = h("div", { class: "key-choices", "aria-live": "polite" });
   const search = h("input", { type: "search", autocomplete: "off", autocapitalize: "off", spellcheck: "false" });
   const choose = async (key: string) => {
     const authority = await call<Authority>("freezers", { key });

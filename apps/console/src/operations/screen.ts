@@ -30,7 +30,8 @@ type Operations = Machine & {
 };
 
 /** Offsets below this are measurement noise. Nodes refuse each other's messages from five seconds. */
-const [CLOCK_NOISE_MS, CLOCK_WARNING_MS] = [500, 2_000];
+const CLOCK_NOISE_MS = 500;
+const CLOCK_WARNING_MS = 2_000;
 
 const renderFinding = (finding: Finding): Child => [
   h("strong", "", findingTitle(finding)),

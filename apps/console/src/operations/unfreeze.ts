@@ -46,7 +46,8 @@ const namedIn = ({ lifts }: UnfreezeOrder, all: ShownFreeze[]): ShownFreeze[] =>
 
 /** A box that the user must tick if the freezes may have a serious cause. */
 function precautionField(freezes: ShownFreeze[]): Child {
-  const [label, box] = [precaution(freezes), checkbox()];
+  const label = precaution(freezes);
+  const box = checkbox();
   box.required = true;
   return label && h("div", "whole", checkboxField(label, box));
 }
@@ -77,7 +78,9 @@ function openUnfreezeDialog(
   { key, freezes }: FrozenScope,
   clients: [PermittedClient, ...PermittedClient[]],
 ) {
-  const [fields, status, approvals] = [new IntentFields(session, clients), new StatusArea(), h("div", "")];
+  const fields = new IntentFields(session, clients);
+  const status = new StatusArea();
+  const approvals = h("div", "");
   const showApprovals = () => fill(approvals, approvalNotice(fields.client));
   fields.clientSelect.onchange = showApprovals;
   const lifts = freezes.map(({ freeze: { by, id } }) => ({ by, id }));
@@ -105,7 +108,8 @@ const orderDetails = (order: UnfreezeOrder): Child => [
 
 /** Sends an approved request again. The node has its full signature, so one console is enough. */
 function openCompletionDialog(session: Session, { key, freezes }: FrozenScope, order: UnfreezeOrder) {
-  const [payloads, named] = [[unfreeze(session, order)], namedIn(order, freezes)];
+  const payloads = [unfreeze(session, order)];
+  const named = namedIn(order, freezes);
   const complete = async () => submit(payloads, await sign(session, INTENT, payloads));
   fill(
     openDialog(title(key)),

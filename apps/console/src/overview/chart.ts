@@ -7,10 +7,12 @@ import { formatDate, groupDigits, locale, t } from "../i18n.js";
 import { type AssetTotals, activityLink, type Day, formatDay, type Total } from "./totals.js";
 
 /** The steps between labels that fit on each axis on a phone. */
-const [VALUE_STEPS_MAX, DATE_STEPS] = [4, 3];
+const VALUE_STEPS_MAX = 4;
+const DATE_STEPS = 3;
 
 /** A bar's part of its day's width, and the least height in percent, which keeps a small payment visible. */
-const [BAR_WIDTH, BAR_HEIGHT_MIN] = [0.6, 1];
+const BAR_WIDTH = 0.6;
+const BAR_HEIGHT_MIN = 1;
 
 const AXIS_FORMAT = new Intl.NumberFormat(locale, { notation: "compact", maximumSignificantDigits: 3 });
 const TINY_FORMAT = new Intl.NumberFormat(locale, { notation: "scientific", maximumSignificantDigits: 3 });
@@ -53,7 +55,8 @@ function dateAxis(days: Day[]): Child {
 
 function column({ total }: Day, left: number, width: number, top: number): SVGElement {
   const heightOf = (amount: string) => (Number(amount) && Math.max(BAR_HEIGHT_MIN, (100 * Number(amount)) / top)) || 0;
-  const [confirmed, unconfirmed] = [heightOf(total.confirmed), heightOf(total.unconfirmed)];
+  const confirmed = heightOf(total.confirmed);
+  const unconfirmed = heightOf(total.unconfirmed);
   const place = { x: percent(left + (width * (1 - BAR_WIDTH)) / 2), width: percent(width * BAR_WIDTH) };
   const bar = (style: string, base: number, height: number) =>
     height > 0 && svg("rect", { ...place, class: style, y: percent(100 - base - height), height: percent(height) });
@@ -91,7 +94,8 @@ function dayTable({ asset, days }: AssetTotals): HTMLElement {
 export function chart(totals: AssetTotals, period: string): Child {
   const { asset, days } = totals;
   const values = ticks(Math.max(...days.map(({ total }) => Number(total.amount))));
-  const [top, width] = [values.at(-1) ?? 1, 100 / days.length];
+  const top = values.at(-1) ?? 1;
+  const width = 100 / days.length;
   const columns = days.map((day, index) => column(day, index * width, width, top));
   const image = svg("svg", { "aria-hidden": "true" }, valueAxis(values, top), dateAxis(days), columns);
   const plot = h("div", { class: "plot", tabindex: "0", role: "application" }, image);

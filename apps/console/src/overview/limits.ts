@@ -53,7 +53,8 @@ function subject({ fields, payee }: BucketUse): string {
 }
 
 function row(bucket: BucketUse): HTMLElement {
-  const [percent, { to }] = [percentUsed(bucket), bucket.fields];
+  const percent = percentUsed(bucket);
+  const { to } = bucket.fields;
   const state = percent === 100 ? badge("bad", t("overviewUsedUp")) : h("span", "soft number", `${percent || "<1"}%`);
   return h(
     "li",

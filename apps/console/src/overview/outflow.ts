@@ -52,7 +52,9 @@ function completeTotals(reply: Reply | undefined, days: number[]): AssetTotals[]
 export function weekStat({ value, days }: Outflow): Child {
   if (value?.has_view === false) return null;
   const week = days.slice(-WEEK_DAYS);
-  const [totals, label, dates] = [completeTotals(value, week), t("overviewWeek"), formatDays(week)];
+  const totals = completeTotals(value, week);
+  const label = t("overviewWeek");
+  const dates = formatDays(week);
   if (!totals) return stat(activityLink(week), label, t(value ? "overviewCounting" : "overviewUnknown"), dates);
   const [first, ...others] = totals;
   if (!first) return stat(activityLink(week), label, t("overviewNoOutflow"), dates);

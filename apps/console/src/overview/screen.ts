@@ -15,7 +15,8 @@ export async function overview(session: Session, idle: boolean): Promise<Child> 
   const waiting = settle(fetchWaiting(idle, REQUESTS_SHOWN));
   const summary = settle(fetchSummary(idle));
   const health = session.me.nodes ? settle(fetchHealth(idle)) : null;
-  const [outflow, limitUse] = [fetchOutflow(session, idle), fetchLimitUse(session, idle)];
+  const outflow = fetchOutflow(session, idle);
+  const limitUse = fetchLimitUse(session, idle);
   const slots = new Slots();
   const content = [
     stats(

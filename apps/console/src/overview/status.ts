@@ -43,7 +43,8 @@ export function backupStat({ value }: Part<Summary>): Child {
 
 export function healthStat({ value }: Part<Health>): Child {
   if (!value) return stat("#nodes", t("overviewHealth"), t("overviewUnknown"), t("overviewNoAnswer"), "warn");
-  const [tone, ready] = [verdict(value), value.nodes.filter(({ state }) => state === "well").length];
+  const tone = verdict(value);
+  const ready = value.nodes.filter(({ state }) => state === "well").length;
   const detail = t("overviewNodesReady", ready, value.nodes.length);
   return stat("#nodes", t("overviewHealth"), t(`overview ${tone}`), detail, tone);
 }

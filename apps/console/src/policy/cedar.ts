@@ -71,7 +71,8 @@ export const operandSource = (expression: Expression): string =>
   NEED_BRACKETS.includes(parts(expression)[0]) ? `(${source(expression)})` : source(expression);
 
 function valueSource(expression: Expression): string {
-  const [text, entity] = [stringOf(expression), entityOf(expression)];
+  const text = stringOf(expression);
+  const entity = entityOf(expression);
   if (entity) return entitySource(entity);
   return text === undefined ? (longOf(expression) ?? JSON.stringify(expression.Value)) : quoted(text);
 }

@@ -33,7 +33,8 @@ const COMPARE: Record<Relation, (a: number, b: number) => boolean> = {
 /** The numbers from `first` to `last` that the atom accepts for a field. */
 function accepted(atom: Atom, path: string, first: number, last: number): number[] | undefined {
   const range = Array.from({ length: last - first + 1 }, (_, index) => first + index);
-  const [bound, choice] = [boundOf(atom), choiceOf(atom)];
+  const bound = boundOf(atom);
+  const choice = choiceOf(atom);
   const limit = bound?.path === path ? longOf(bound.value) : undefined;
   if (bound && limit) return range.filter((one) => COMPARE[bound.relation](one, Number(limit)));
   const values = choice?.path === path ? every(choice.values, longOf) : undefined;
@@ -99,7 +100,8 @@ const identity: Translator = (atom) => {
 const membership: Translator = ({ expression, holds }) => {
   const [operator, { left, right }] = parts(expression);
   if (operator !== "in") return undefined;
-  const [path, sets] = [pathOf(left), every(itemsOf(right) ?? [right], entityOf)];
+  const path = pathOf(left);
+  const sets = every(itemsOf(right) ?? [right], entityOf);
   const [subject, kind] =
     path === "principal" ? [say("s.principal"), "Group" as const] : [fieldOf(path)?.label, "List" as const];
   const names = every(sets, ({ type, id }) => (type === kind ? named(id) : undefined));

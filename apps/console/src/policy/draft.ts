@@ -86,7 +86,8 @@ function difference(before: Files, after: Files): string {
     .filter((path) => before[path] !== after[path])
     .map((path) => {
       const [old = [], fresh = []] = [before, after].map((files) => files[path]?.split("\n"));
-      let [head, tail] = [0, 0];
+      let head = 0;
+      let tail = 0;
       const shorter = Math.min(old.length, fresh.length);
       while (head < shorter && old[head] === fresh[head]) head++;
       while (head + tail < shorter && old.at(-1 - tail) === fresh.at(-1 - tail)) tail++;
@@ -182,10 +183,8 @@ export class Draft {
   }
 
   private renderEditor(path: string): void {
-    const [file, text] = [
-      dropdown(Object.keys(this.files).map((name) => [name, name])),
-      h("textarea", { rows: "16", spellcheck: "false" }),
-    ];
+    const file = dropdown(Object.keys(this.files).map((name) => [name, name]));
+    const text = h("textarea", { rows: "16", spellcheck: "false" });
     file.value = path;
     text.value = this.files[path] ?? "";
     file.onchange = () => {
@@ -236,7 +235,8 @@ export class Draft {
   private renderSummary(draft: DraftResponse & CheckedBundle, discard: Child): Child {
     const { me } = this.session;
     const { checked, first, separable, delayed = [] } = draft;
-    const [statusArea, replayed] = [new StatusArea(), h("div", "")];
+    const statusArea = new StatusArea();
+    const replayed = h("div", "");
     const bundles = first ? [first, draft] : [draft];
     const saveButton = ({ checked: { version, file } }: CheckedBundle) =>
       statusArea.button(first ? t("saveVersion", version) : t("saveFile"), "", async () =>

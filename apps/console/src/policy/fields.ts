@@ -66,7 +66,9 @@ export const hasText = (key: string): key is MessageKey => tryTranslate(key) !==
 
 export function fieldOf(path: string | undefined): Field | undefined {
   const [, record = "", name = ""] = /^context\.(\w+)\.([\w.]+)$/.exec(path ?? "") ?? [];
-  const [id, own, provider] = [`${record}.${name}`, `s.field ${record}.${name}`, `s.provider ${name}`];
+  const id = `${record}.${name}`;
+  const own = `s.field ${record}.${name}`;
+  const provider = `s.provider ${name}`;
   // No built-in record has the fields of a risk provider.
   const label = hasText(own) ? say(own) : hasText(provider) ? say(provider, named(record)) : undefined;
   const argument = id.startsWith("tx.args.") ? say("s.argument", named(name.slice("args.".length))) : undefined;

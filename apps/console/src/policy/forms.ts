@@ -10,19 +10,13 @@ import type { PolicySummary } from "./model.js";
 
 export function changeTab(summary: PolicySummary, draft: Draft): Child {
   const { statusArea } = draft;
-  const [onList, address, name] = [
-    dropdown(summary.lists.map((item) => [item.name, item.name])),
-    h("input", { required: "" }),
-    h("input", ""),
-  ];
-  const [limit, max] = [
-    dropdown(summary.limits.map((one) => [one.id, `${one.id} (${limitQuantity(one, one.max)})`])),
-    h("input", { required: "", inputmode: "decimal" }),
-  ];
-  const [entry, groups] = [
-    h("textarea", { required: "", rows: "5" }),
-    summary.groups.map((group) => [group, checkbox()] as const),
-  ];
+  const onList = dropdown(summary.lists.map((item) => [item.name, item.name]));
+  const address = h("input", { required: "" });
+  const name = h("input", "");
+  const limit = dropdown(summary.limits.map((one) => [one.id, `${one.id} (${limitQuantity(one, one.max)})`]));
+  const max = h("input", { required: "", inputmode: "decimal" });
+  const entry = h("textarea", { required: "", rows: "5" });
+  const groups = summary.groups.map((group) => [group, checkbox()] as const);
   const groupBoxes = groups.map(([group, box]) => checkboxField(t("addToGroup", group), box));
   const file = h("input", { type: "file", multiple: "" });
   file.onchange = () =>

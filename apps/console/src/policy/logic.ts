@@ -40,7 +40,8 @@ export interface Choice {
 export function choiceOf({ expression, holds }: Atom): Choice | undefined {
   const [operator, { left, right }] = parts(expression);
   if (operator === "contains") {
-    const [values, path] = [itemsOf(left), pathOf(right)];
+    const values = itemsOf(left);
+    const path = pathOf(right);
     return values?.length && path ? { path, values, holds } : undefined;
   }
   if (operator !== "==" && operator !== "!=") return undefined;
@@ -72,7 +73,8 @@ export function boundOf({ expression, holds }: Atom): Bound | undefined {
   if (!written) return undefined;
   const [left, right] = Array.isArray(operands) ? operands : [operands.left, operands.right];
   const relation = holds ? written : OPPOSITE[written];
-  const [leftPath, rightPath] = [pathOf(left), pathOf(right)];
+  const leftPath = pathOf(left);
+  const rightPath = pathOf(right);
   if (leftPath) return { path: leftPath, relation, value: right };
   return rightPath ? { path: rightPath, relation: MIRRORED[relation], value: left } : undefined;
 }

@@ -57,7 +57,8 @@ function listCard({ name: list, denies, count, payees, more }: PayeeList, draft:
 
 export function payeesTab(lists: PayeeList[], draft: Draft | null): Child {
   if (lists.length === 0) return card(t("payees"), empty(t("noLists"), t("noListsAdvice")));
-  const [statusArea, search] = [new StatusArea(), h("input", { type: "search", spellcheck: "false" })];
+  const statusArea = new StatusArea();
+  const search = h("input", { type: "search", spellcheck: "false" });
   const cards = (all: PayeeList[]) => all.map((list) => listCard(list, draft));
   const results = h("div", "", cards(lists));
   const form = statusArea.form([field(t("payeeSearch"), search)], t("payeeFind"), "", async () => {

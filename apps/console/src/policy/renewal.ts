@@ -23,7 +23,8 @@ const VERSION = /^(\s*["']?version["']?\s*=\s*)[^\s#]+/m;
 export function renewalForm(session: Session, activeDigest: string, expires: number): Child {
   const { me } = session;
   if (!me.admin) return hint(t("renewalByAdmins"));
-  const [statusArea, start] = [new StatusArea(), h("input", { type: "date" })];
+  const statusArea = new StatusArea();
+  const start = h("input", { type: "date" });
   const renew = async () => {
     const prepared = await call<Prepared>("renewal", { start: start.value ? start.valueAsNumber : null });
     if ("pending" in prepared) return statusArea.show("warn", t("renewalPending", prepared.pending));

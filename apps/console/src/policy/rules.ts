@@ -40,8 +40,10 @@ export function rulesTab(rules: Rule[], vocabulary: Vocabulary): Child {
     const text = [rule.source, ...[words.head, ...words.conditions].map(plainText)].join("\n").toLowerCase();
     return { rule, words, text };
   });
-  const [search, list] = [h("input", { type: "search" }), h("ul", "policy-list")];
-  const [count, more] = [h("span", { class: "soft", "aria-live": "polite" }), h("button", "small", t("rulesMore"))];
+  const search = h("input", { type: "search" });
+  const list = h("ul", "policy-list");
+  const count = h("span", { class: "soft", "aria-live": "polite" });
+  const more = h("button", "small", t("rulesMore"));
   const show = (max: number) => {
     const terms = search.value.toLowerCase().split(/\s+/);
     const found = all.filter(({ text }) => terms.every((term) => text.includes(term)));

@@ -33,7 +33,9 @@ interface Tab {
 
 /** Switches between tabs without loading the screen again, which would drop a draft that was opened from a file. */
 function switcher(all: Tab[]): { element: HTMLElement; show: (name: string) => void } {
-  const [bar, panel, built] = [h("div", ""), h("div", ""), new Map<Tab, Child>()];
+  const bar = h("div", "");
+  const panel = h("div", "");
+  const built = new Map<Tab, Child>();
   const show = (name: string) => {
     const current = all.find((tab) => tab.name === name) ?? all[0];
     if (!current) return;

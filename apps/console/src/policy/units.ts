@@ -38,7 +38,8 @@ const chains = (known: Known, record: string) =>
 
 /** The assets that a record such as `tx` can have, or none if it can have an unlisted one. */
 function paidAssets(known: Known, record: string): Asset[] {
-  const [symbols, onChains] = [possible(known, `${record}.asset`), chains(known, record)];
+  const symbols = possible(known, `${record}.asset`);
+  const onChains = chains(known, record);
   if (symbols ? symbols.includes("") : !known.isListed) return [];
   return known.assets.filter(
     ({ symbol, chain }) => (symbols?.includes(symbol) ?? true) && (onChains?.includes(chain) ?? true),
@@ -62,7 +63,8 @@ function whole(digits: string, symbol: string | undefined, otherwise: "s.wholeUn
 }
 
 function smallest(digits: string, assets: Asset[], otherwise: "s.smallestUnits" | "s.smallestCoinUnits"): string {
-  const [symbol, decimals] = [only(assets.map((one) => one.symbol)), only(assets.map((one) => one.decimals))];
+  const symbol = only(assets.map((one) => one.symbol));
+  const decimals = only(assets.map((one) => one.decimals));
   if (symbol === undefined || decimals === undefined) return t(otherwise, groupDigits(digits));
   return formatAmount(formatUnits(BigInt(digits), decimals), symbol);
 }
