@@ -35,8 +35,8 @@ fn old_edition(edition: Edition) -> Option<Finding> {
     }
     let message = format!("bundle edition {edition} has known defects ({})", defects.join("; "));
     let remedy = format!(
-        "update every node, then activate a bundle with `edition = {}`; see docs/concepts/policy.md#editions, and \
-         docs/operate/upgrades.md if votes have split",
+        "update every node, then activate a bundle with `edition = {}`; see docs/operate/upgrades.md#editions, and \
+         docs/operate/upgrades.md#split-votes if votes have split",
         Edition::NEWEST
     );
     Some(Finding::warning(FindingKind::OldEdition, "bundle", message, remedy))
