@@ -51,6 +51,9 @@ pub struct Demo {
     /// With `postgres`, node-1 has two replicas, and the demo kills the owner replica halfway through.
     #[arg(long, value_name = "ENGINE", default_value = "sqlite", conflicts_with = "keep")]
     store: Store,
+    /// Print the details of every step, such as rules, addresses and signatures.
+    #[arg(long)]
+    verbose: bool,
 }
 
 /// The database engines that the demo's nodes can use.
@@ -90,9 +93,11 @@ impl Demo {
                 Err(error) => ("FAILED", vec![error_chain(&error)]),
             };
             out.print_line(&format!("{number:>2}  {verdict:<6}  {} ({seconds:.2} s)", step.title()));
-            lines
-                .iter()
-                .for_each(|line| out.print_line(&format!("            {}", line.replace('\n', "\n            "))));
+            if self.verbose || failed {
+                for line in &lines {
+                    out.print_line(&format!("            {}", line.replace('\n', "\n            ")));
+                }
+            }
             step_reports.push(json!({ "step": number, "title": step.title(), "verdict": verdict, "seconds": seconds, "details": lines }));
             if failed {
                 break;

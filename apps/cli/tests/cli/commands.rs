@@ -170,6 +170,7 @@ fn the_tour_fails_when_a_step_fails() {
     assert_eq!(demo.code, 1);
     let demo = demo.json();
     assert_eq!(demo["verdict"], "FAILED");
+    assert_eq!(demo["dir"], "tour");
     assert_eq!(demo["steps"].as_array().unwrap().len(), 1);
     assert!(demo["steps"][0]["details"][0].as_str().unwrap().contains("this is no node"));
     assert!(!world.path("tour/pids").exists());
@@ -184,9 +185,11 @@ fn a_tour_that_ends_before_any_node_ran_leaves_nothing_behind() {
     assert_eq!((demo.code, &demo.json()["dir"]), (1, &serde_json::Value::Null));
     assert_eq!(std::fs::read_dir(world.path("tmp")).unwrap().count(), 0);
     // With a node that ran there is a log to read.
-    let demo = world.command(&["demo", "--tallyd", "tallyd", "--json"]).env("TMPDIR", world.path("tmp")).output();
-    let dir = run_result(demo.unwrap()).json()["dir"].as_str().unwrap().to_owned();
-    assert!(std::path::Path::new(&dir).join("node-1/tallyd.log").exists());
+    let demo = world.command(&["demo", "--tallyd", "tallyd"]).env("TMPDIR", world.path("tmp")).output();
+    let text = run_result(demo.unwrap()).stdout;
+    let (step, dir) = text.trim_end().rsplit_once("the nodes' logs are in ").unwrap();
+    assert!(step.contains("this is no node"), "a failed step shows its details without --verbose: {text}");
+    assert!(std::path::Path::new(dir).join("node-1/tallyd.log").exists());
 }
 
 #[test]
