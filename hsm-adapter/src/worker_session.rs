@@ -125,7 +125,7 @@ impl WorkerSession {
             }
             tracing::warn!(error = %fault.error, "the HSM session was lost; opening another");
             attempt = next_attempt;
-            retries_left = retries_left - 1;
+            retries_left -= 1;
         }
     }
 

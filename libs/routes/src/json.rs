@@ -79,7 +79,7 @@ impl<'a> Reader<'a> {
     pub(crate) fn value(&mut self) -> Result<Token<'a>, Syntax> {
         for (bracket, token) in [('{', Token::Object), ('[', Token::Array)] {
             if self.take(bracket) {
-                self.depth = self.depth + 1;
+                self.depth += 1;
                 self.is_first = true;
                 return if self.depth > DEPTH_MAX { Err(self.error("fewer levels of nesting")) } else { Ok(token) };
             }

@@ -149,7 +149,7 @@ impl Blocks {
         self.hashes.push(digest);
         self.unread = 0..length;
         self.is_last = length < BLOCK_BYTES;
-        self.offset = self.offset + length as u64;
+        self.offset += length as u64;
         self.position.store(self.offset, Ordering::Relaxed);
         Ok(true)
     }

@@ -209,7 +209,7 @@ impl LineStats {
                     LineError::PlaceholderSubject => self.placeholders.add(number),
                     LineError::SubjectTruncated => {
                         self.truncated_subjects.add(number);
-                        self.long_subjects = self.long_subjects + 1;
+                        self.long_subjects += 1;
                         self.is_truncation_certain = true;
                     }
                     LineError::Truncated => {

@@ -122,11 +122,11 @@ fn block_comment_len(text: &str) -> usize {
     let mut position = 0;
     while let Some(rest) = text.get(position..) {
         if rest.starts_with("/*") {
-            depth = depth + 1;
-            position = position + 2;
+            depth += 1;
+            position += 2;
         } else if rest.starts_with("*/") {
-            depth = depth - 1;
-            position = position + 2;
+            depth -= 1;
+            position += 2;
             if depth == 0 {
                 return position;
             }

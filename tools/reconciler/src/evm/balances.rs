@@ -146,7 +146,7 @@ impl Snapshot {
             let amount = self.amounts.get(address).copied().unwrap_or_default();
             let (sum, count) = sums.entry(key).or_insert((Some(U256::ZERO), 0));
             *sum = sum.and_then(|sum| sum.checked_add(amount));
-            *count = *count + 1;
+            *count += 1;
             if !amount.is_zero() {
                 let address = address.to_string();
                 let asset = unit.symbol.clone();
