@@ -11,261 +11,127 @@ use std::collections::BTreeMap;
 /// Maximum length of an exact reason's code, which comes from the network and is printed on one line.
 const CODE_MAX_BYTES: usize = 64;
 
-/// A reason within a category. Each is a constant of this type, and is listed in [`ExactReason::ALL`].
+/// A reason within a category. Each is a constant of this type, so that a new one breaks no program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ExactReason {
-    code: &'static str,
-    category: Reason,
-    sentence: &'static str,
+pub struct ExactReason(Code);
+
+macro_rules! exact_reasons {
+    ($($(#[$doc:meta])* $code:ident = $category:ident, $text:literal;)+) => {
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        #[allow(non_camel_case_types, reason = "each variant is named after its error code")]
+        enum Code { $($code),+ }
+
+        impl ExactReason {
+            $($(#[$doc])* pub const $code: Self = Self(Code::$code);)+
+
+            /// Every exact reason that this version knows.
+            pub const ALL: &'static [Self] = &[$(Self::$code),+];
+
+            /// The stable error code.
+            pub fn as_str(self) -> &'static str {
+                match self.0 { $(Code::$code => stringify!($code)),+ }
+            }
+
+            /// The reason that decides the gRPC code, retries and the exit code.
+            pub fn category(self) -> Reason {
+                match self.0 { $(Code::$code => Reason::$category),+ }
+            }
+
+            /// The error message, which states the problem and the remedy.
+            pub fn sentence(self) -> &'static str {
+                match self.0 { $(Code::$code => $text),+ }
+            }
+        }
+    };
+}
+
+exact_reasons! {
+    /// A limit bucket accepts no reservation for a while. The metadata has `limit` and `blocked_until`.
+    LIMIT_BLOCKED = ClockSkew, "A velocity limit is blocked, because it was used while the clocks ran ahead, or its \
+         window was extended. Wait until the time shown, or have the admins give the limit a new ID; see \
+         docs/runbooks/clock-errors.md.";
+    /// The call needs audit log entries that only the node's archive has. The metadata has `archive`, which is
+    /// `unavailable`, `missing` or `changed`.
+    ARCHIVE_UNAVAILABLE = Storage, "The node cannot read the archived part of its audit log. Retry later or at another \
+         node, and ask the node's operator to check the archive; see docs/operate/archive.md.";
+    /// The node knows the request, but its log has no signature for it. The metadata has `detail`.
+    NO_PROOF = RequestNotFound, "This node has no signature to prove: the request is unfinished, refused, not a \
+         signing request, or signed by other nodes. Check its state with `tally request show`.";
+    /// Too few log witnesses have cosigned a proof's checkpoint. The metadata has `cosignatures` and `required`.
+    NOT_COSIGNED = Deadline, "The request is signed, but too few log witnesses have cosigned a checkpoint that covers \
+         it. Ask for the proof again later, and check that the node has working sinks of kind `witness`.";
+    /// Too few peers have accepted a heartbeat since the node started.
+    LOG_UNCONFIRMED = Recovering, "This node signs no public checkpoint yet, and forwards no request that may predate \
+         its start, because it has not reached a majority of nodes since it started. Retry when they are running.";
+    /// The home node's store is older than its backup, or may be. The metadata has `node`.
+    STORE_OUTDATED = Recovering, "The home node was restored from an older copy, and its backup is newer or cannot be \
+         read. It uses no KEK, token domain or HSM key until its operator has followed docs/runbooks/restore.md.";
+    /// A helper process of the node does not answer. The metadata has `detail`.
+    HELPER_UNAVAILABLE = Storage, "This call needs a helper process of the node, which does not respond. The node \
+         restarts it. Retry, or use another node; `tally node status` has the cause.";
+    /// The route needs the card's CVV, and the home node does not hold it.
+    CVV_MISSING = TokenExpired, "The node does not hold a CVV for this card: none was given, or it has been used, has \
+         expired, or was lost in a restart or takeover. Nothing was sent. Collect the CVV again.";
+    /// The route needs a detail that the card lacks. The metadata has `field`.
+    CARD_INCOMPLETE = TokenExpired, "The route needs a detail that is not stored with this card, such as its expiry \
+         date. Nothing was sent. Add it with `tally token update`.";
+    /// An update named a revision that is not the card's current one. The metadata has `revision`.
+    CARD_CHANGED = StaleEpoch, "The card was updated after the revision that the request names. Read it again with \
+         `tally token show`, and send a new request.";
+    /// An expiry date, holder name, transaction ID or CVV is invalid. The metadata has `field` and `detail`.
+    CARD_DETAILS_INVALID = CardInvalid, "The expiry date, holder name, transaction ID or CVV is invalid, or the token \
+         domain cannot keep it. Correct the field that the error names. This error does not repeat the value.";
+    /// The request names another subject than the card's.
+    SUBJECT_MISMATCH = TokenNotFound, "The card token does not belong to the subject that the request names. Check \
+         that the token is this customer's.";
+    /// The active bundle has no such route for the token domain. The metadata has `route`.
+    ROUTE_NOT_FOUND = PolicyDenied, "The active bundle has no route of this name for this token domain. Check \
+         routes.toml.";
+    /// A caller's value does not fit the route. The metadata has `field` and `detail`.
+    ROUTE_VALUE_INVALID = ParameterRange, "A value is missing, is not a parameter of the route, or does not fit its \
+         parameter. Nothing was sent. Compare the values with the route in routes.toml.";
+    /// The home node cannot call the route's processor. The metadata has `processor` and `detail`.
+    PROCESSOR_NOT_CONFIGURED = KeyNotActive, "The home node's configuration has no processor with this name and the \
+         route's host. Nothing was sent. Its operator must add a [[processor]] table to node.toml.";
+    /// The home node could not connect to the processor. The metadata has `processor` and `detail`.
+    NOT_SENT = Contention, "The node could not connect to the processor, and has sent nothing. Retry with the same \
+         request ID.";
+    /// The processor may have received the request, and the node has no response. The metadata has `detail`.
+    FORWARD_IN_DOUBT = InDoubt, "The processor may have received this request, but the node has no response and will \
+         never send it again. Look up the payment at the processor; see docs/runbooks/forward-in-doubt.md.";
+    /// The active bundle has no such recipient for the token domain. The metadata has `recipient`.
+    RECIPIENT_NOT_FOUND = PolicyDenied, "The active bundle has no export recipient of this name for this token domain, \
+         or its key has expired. Check recipients.toml.";
+    /// The request needs a later bundle edition. The metadata has `edition`.
+    EDITION_TOO_OLD = BundleEdition, "This request needs a later edition of the policy bundle. Upgrade all nodes, and \
+         raise `edition` in bundle.toml.";
+    /// `ceremonies.toml` names the key, and its entry is open or is for another key. The metadata has `detail`.
+    CEREMONY_OPEN = PolicyDenied, "The key signs only its trial message until its ceremony is closed. Do not fund it \
+         yet. Close the ceremony, and have the admins add its transcript and the key's identity to ceremonies.toml.";
+    /// A node does not have the one-time key to which its share of an import is encrypted. The metadata has `holder`.
+    ONE_TIME_KEY_GONE = Expired, "A node no longer has the one-time key to which its share is encrypted: the node has \
+         restarted, or the key has expired or been used. Run `tally key import-request` again, and split the wallet \
+         again.";
+    /// The key to import is one of the cluster's keys, or is related to one. The metadata has `detail`.
+    KEY_ALREADY_HELD = KeyExists, "The cluster already has this key, or a parent or child of it. A second name would \
+         bypass its limits, freezes and retirement, so it cannot be imported. Use the existing key.";
+    /// A split file fails a node's checks. The metadata has `detail`.
+    IMPORT_INVALID = ParameterRange, "The split file is inconsistent, or was made for another import. Nothing was \
+         imported. Run `tally key import-request` again, and split the wallet again.";
+    /// No node that answered knows the request, and others did not answer. Only clients produce this error. The
+    /// metadata has `silent`.
+    REQUEST_UNKNOWN = Participants, "It is unknown whether the request exists, because some nodes did not answer. It \
+         may have been carried out. Ask again when those nodes are back.";
 }
 
 impl ExactReason {
     /// The name of the metadata entry that holds the error code.
     pub const METADATA_KEY: &'static str = "exact_reason";
 
-    /// A limit bucket accepts no reservation for a while. The metadata has `limit` and `blocked_until`.
-    pub const LIMIT_BLOCKED: Self = Self {
-        code: "LIMIT_BLOCKED",
-        category: Reason::ClockSkew,
-        sentence: "A velocity limit is blocked, because it was used while the clocks ran ahead, or its window was \
-                   extended. Wait until the time shown, or have the admins give the limit a new ID; see \
-                   docs/runbooks/clock-errors.md.",
-    };
-
-    /// The call needs audit log entries that only the node's archive has. The metadata has `archive`, which is
-    /// `unavailable`, `missing` or `changed`.
-    pub const ARCHIVE_UNAVAILABLE: Self = Self {
-        code: "ARCHIVE_UNAVAILABLE",
-        category: Reason::Storage,
-        sentence: "The node cannot read the archived part of its audit log. Retry later or at another node, and ask \
-                   the node's operator to check the archive; see docs/operate/archive.md.",
-    };
-
-    /// The node knows the request, but its log has no signature for it. The metadata has `detail`.
-    pub const NO_PROOF: Self = Self {
-        code: "NO_PROOF",
-        category: Reason::RequestNotFound,
-        sentence: "This node has no signature to prove: the request is unfinished, refused, not a signing request, or \
-                   signed by other nodes. Check its state with `tally request show`.",
-    };
-
-    /// Too few log witnesses have cosigned a proof's checkpoint. The metadata has `cosignatures` and `required`.
-    pub const NOT_COSIGNED: Self = Self {
-        code: "NOT_COSIGNED",
-        category: Reason::Deadline,
-        sentence: "The request is signed, but too few log witnesses have cosigned a checkpoint that covers it. Ask for \
-                   the proof again later, and check that the node has working sinks of kind `witness`.",
-    };
-
-    /// Too few peers have accepted a heartbeat since the node started.
-    pub const LOG_UNCONFIRMED: Self = Self {
-        code: "LOG_UNCONFIRMED",
-        category: Reason::Recovering,
-        sentence: "This node signs no public checkpoint yet, and forwards no request that may predate its start, because \
-                   it has not reached a majority of nodes since it started. Retry when they are running.",
-    };
-
-    /// The home node's store is older than its backup, or may be. The metadata has `node`.
-    pub const STORE_OUTDATED: Self = Self {
-        code: "STORE_OUTDATED",
-        category: Reason::Recovering,
-        sentence: "The home node was restored from an older copy, and its backup is newer or cannot be read. It uses no \
-                   KEK, token domain or HSM key until its operator has followed docs/runbooks/restore.md.",
-    };
-
-    /// A helper process of the node does not answer. The metadata has `detail`.
-    pub const HELPER_UNAVAILABLE: Self = Self {
-        code: "HELPER_UNAVAILABLE",
-        category: Reason::Storage,
-        sentence: "This call needs a helper process of the node, which does not respond. The node restarts it. Retry, \
-                   or use another node; `tally node status` has the cause.",
-    };
-
-    /// The route needs the card's CVV, and the home node does not hold it.
-    pub const CVV_MISSING: Self = Self {
-        code: "CVV_MISSING",
-        category: Reason::TokenExpired,
-        sentence: "The node does not hold a CVV for this card: none was given, or it has been used, has expired, or \
-                   was lost in a restart or takeover. Nothing was sent. Collect the CVV again.",
-    };
-
-    /// The route needs a detail that the card lacks. The metadata has `field`.
-    pub const CARD_INCOMPLETE: Self = Self {
-        code: "CARD_INCOMPLETE",
-        category: Reason::TokenExpired,
-        sentence: "The route needs a detail that is not stored with this card, such as its expiry date. Nothing was \
-                   sent. Add it with `tally token update`.",
-    };
-
-    /// An update named a revision that is not the card's current one. The metadata has `revision`.
-    pub const CARD_CHANGED: Self = Self {
-        code: "CARD_CHANGED",
-        category: Reason::StaleEpoch,
-        sentence: "The card was updated after the revision that the request names. Read it again with `tally token \
-                   show`, and send a new request.",
-    };
-
-    /// An expiry date, holder name, transaction ID or CVV is invalid. The metadata has `field` and `detail`.
-    pub const CARD_DETAILS_INVALID: Self = Self {
-        code: "CARD_DETAILS_INVALID",
-        category: Reason::CardInvalid,
-        sentence: "The expiry date, holder name, transaction ID or CVV is invalid, or the token domain cannot keep \
-                   it. Correct the field that the error names. This error does not repeat the value.",
-    };
-
-    /// The request names another subject than the card's.
-    pub const SUBJECT_MISMATCH: Self = Self {
-        code: "SUBJECT_MISMATCH",
-        category: Reason::TokenNotFound,
-        sentence: "The card token does not belong to the subject that the request names. Check that the token is \
-                   this customer's.",
-    };
-
-    /// The active bundle has no such route for the token domain. The metadata has `route`.
-    pub const ROUTE_NOT_FOUND: Self = Self {
-        code: "ROUTE_NOT_FOUND",
-        category: Reason::PolicyDenied,
-        sentence: "The active bundle has no route of this name for this token domain. Check routes.toml.",
-    };
-
-    /// A caller's value does not fit the route. The metadata has `field` and `detail`.
-    pub const ROUTE_VALUE_INVALID: Self = Self {
-        code: "ROUTE_VALUE_INVALID",
-        category: Reason::ParameterRange,
-        sentence: "A value is missing, is not a parameter of the route, or does not fit its parameter. Nothing was \
-                   sent. Compare the values with the route in routes.toml.",
-    };
-
-    /// The home node cannot call the route's processor. The metadata has `processor` and `detail`.
-    pub const PROCESSOR_NOT_CONFIGURED: Self = Self {
-        code: "PROCESSOR_NOT_CONFIGURED",
-        category: Reason::KeyNotActive,
-        sentence: "The home node's configuration has no processor with this name and the route's host. Nothing was \
-                   sent. Its operator must add a [[processor]] table to node.toml.",
-    };
-
-    /// The home node could not connect to the processor. The metadata has `processor` and `detail`.
-    pub const NOT_SENT: Self = Self {
-        code: "NOT_SENT",
-        category: Reason::Contention,
-        sentence: "The node could not connect to the processor, and has sent nothing. Retry with the same request \
-                   ID.",
-    };
-
-    /// The processor may have received the request, and the node has no response. The metadata has `detail`.
-    pub const FORWARD_IN_DOUBT: Self = Self {
-        code: "FORWARD_IN_DOUBT",
-        category: Reason::InDoubt,
-        sentence: "The processor may have received this request, but the node has no response and will never send \
-                   it again. Look up the payment at the processor; see docs/runbooks/forward-in-doubt.md.",
-    };
-
-    /// The active bundle has no such recipient for the token domain. The metadata has `recipient`.
-    pub const RECIPIENT_NOT_FOUND: Self = Self {
-        code: "RECIPIENT_NOT_FOUND",
-        category: Reason::PolicyDenied,
-        sentence: "The active bundle has no export recipient of this name for this token domain, or its key has \
-                   expired. Check recipients.toml.",
-    };
-
-    /// The request needs a later bundle edition. The metadata has `edition`.
-    pub const EDITION_TOO_OLD: Self = Self {
-        code: "EDITION_TOO_OLD",
-        category: Reason::BundleEdition,
-        sentence: "This request needs a later edition of the policy bundle. Upgrade all nodes, and raise `edition` \
-                   in bundle.toml.",
-    };
-
-    /// `ceremonies.toml` names the key, and its entry is open or is for another key. The metadata has `detail`.
-    pub const CEREMONY_OPEN: Self = Self {
-        code: "CEREMONY_OPEN",
-        category: Reason::PolicyDenied,
-        sentence: "The key signs only its trial message until its ceremony is closed. Do not fund it yet. Close the \
-                   ceremony, and have the admins add its transcript and the key's identity to ceremonies.toml.",
-    };
-
-    /// A node does not have the one-time key to which its share of an import is encrypted. The metadata has `holder`.
-    pub const ONE_TIME_KEY_GONE: Self = Self {
-        code: "ONE_TIME_KEY_GONE",
-        category: Reason::Expired,
-        sentence: "A node no longer has the one-time key to which its share is encrypted: the node has restarted, or the \
-                   key has expired or been used. Run `tally key import-request` again, and split the wallet again.",
-    };
-
-    /// The key to import is one of the cluster's keys, or is related to one. The metadata has `detail`.
-    pub const KEY_ALREADY_HELD: Self = Self {
-        code: "KEY_ALREADY_HELD",
-        category: Reason::KeyExists,
-        sentence: "The cluster already has this key, or a parent or child of it. A second name would bypass its limits, \
-                   freezes and retirement, so it cannot be imported. Use the existing key.",
-    };
-
-    /// A split file fails a node's checks. The metadata has `detail`.
-    pub const IMPORT_INVALID: Self = Self {
-        code: "IMPORT_INVALID",
-        category: Reason::ParameterRange,
-        sentence: "The split file is inconsistent, or was made for another import. Nothing was imported. Run `tally key \
-                   import-request` again, and split the wallet again.",
-    };
-
-    /// No node that answered knows the request, and others did not answer. Only clients produce this error. The
-    /// metadata has `silent`.
-    pub const REQUEST_UNKNOWN: Self = Self {
-        code: "REQUEST_UNKNOWN",
-        category: Reason::Participants,
-        sentence: "It is unknown whether the request exists, because some nodes did not answer. It may have been \
-                   carried out. Ask again when those nodes are back.",
-    };
-
-    /// Every exact reason that this version knows.
-    pub const ALL: &'static [Self] = &[
-        Self::LIMIT_BLOCKED,
-        Self::ARCHIVE_UNAVAILABLE,
-        Self::NO_PROOF,
-        Self::NOT_COSIGNED,
-        Self::LOG_UNCONFIRMED,
-        Self::STORE_OUTDATED,
-        Self::HELPER_UNAVAILABLE,
-        Self::CVV_MISSING,
-        Self::CARD_INCOMPLETE,
-        Self::CARD_CHANGED,
-        Self::CARD_DETAILS_INVALID,
-        Self::SUBJECT_MISMATCH,
-        Self::ROUTE_NOT_FOUND,
-        Self::ROUTE_VALUE_INVALID,
-        Self::PROCESSOR_NOT_CONFIGURED,
-        Self::NOT_SENT,
-        Self::FORWARD_IN_DOUBT,
-        Self::RECIPIENT_NOT_FOUND,
-        Self::EDITION_TOO_OLD,
-        Self::CEREMONY_OPEN,
-        Self::ONE_TIME_KEY_GONE,
-        Self::KEY_ALREADY_HELD,
-        Self::IMPORT_INVALID,
-        Self::REQUEST_UNKNOWN,
-        #[cfg(test)]
-        tests::EXAMPLE,
-    ];
-
-    /// The stable error code.
-    pub fn as_str(self) -> &'static str {
-        self.code
-    }
-
-    /// The reason that decides the gRPC code, retries and the exit code.
-    pub fn category(self) -> Reason {
-        self.category
-    }
-
-    /// The error message, which states the problem and the remedy.
-    pub fn sentence(self) -> &'static str {
-        self.sentence
-    }
-
     /// The exact reason of an error, if it has one that this version knows.
     pub fn of(category: Reason, metadata: &BTreeMap<String, String>) -> Option<Self> {
         let code = Self::code_in(metadata)?;
-        Self::ALL.iter().copied().find(|exact| exact.code == code && exact.category == category)
+        Self::ALL.iter().copied().find(|exact| exact.as_str() == code && exact.category() == category)
     }
 
     /// The exact code in an error's metadata, whether or not this version knows it. Malformed text is ignored.
@@ -278,7 +144,7 @@ impl ExactReason {
 
 impl From<ExactReason> for Refusal {
     fn from(exact: ExactReason) -> Self {
-        Self::new(exact.category).with(ExactReason::METADATA_KEY, exact.code)
+        Self::new(exact.category()).with(ExactReason::METADATA_KEY, exact.as_str())
     }
 }
 
@@ -298,14 +164,10 @@ impl Refusal {
 mod tests {
     use super::*;
 
-    pub(super) const EXAMPLE: ExactReason =
-        ExactReason { code: "EXAMPLE", category: Reason::TokenExpired, sentence: "This is an example." };
-
     #[test]
     fn every_exact_reason_has_a_unique_code_and_round_trips() {
         for &exact in ExactReason::ALL {
             assert_eq!(Reason::parse(exact.as_str()), None, "{exact:?}");
-            assert_eq!(ExactReason::ALL.iter().filter(|other| other.code == exact.code).count(), 1, "{exact:?}");
             assert!(exact.sentence().ends_with('.'), "{exact:?}");
             let sent = Refusal::from(exact);
             let read = Refusal::from_metadata(sent.reason, sent.to_metadata());
@@ -315,7 +177,9 @@ mod tests {
 
     #[test]
     fn unknown_or_mismatched_code_falls_back_to_the_category() {
-        for (category, code) in [(Reason::TokenExpired, "LATER"), (Reason::PolicyDenied, EXAMPLE.code)] {
+        for (category, code) in
+            [(Reason::TokenExpired, "LATER"), (Reason::PolicyDenied, ExactReason::CVV_MISSING.as_str())]
+        {
             let refusal = Refusal::new(category).with(ExactReason::METADATA_KEY, code);
             assert_eq!((refusal.exact(), refusal.sentence()), (None, category.sentence()));
             assert_eq!(ExactReason::code_in(&refusal.metadata), Some(code));
