@@ -120,7 +120,7 @@ impl Profile {
 }
 
 /// The capabilities observed on the connected HSM.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProbedCapabilities {
     /// See [`GcmIv`].
     pub gcm_iv: GcmIv,
@@ -131,7 +131,7 @@ pub struct ProbedCapabilities {
     /// The maximum number of read-write sessions, if the HSM reports one.
     pub sessions_max: Option<u64>,
     /// The signature schemes for which it can generate keys.
-    pub schemes: Schemes,
+    pub schemes: Vec<ExactHsmScheme>,
     /// See [`SelfTest`].
     pub self_test: SelfTest,
 }
@@ -163,7 +163,7 @@ impl Capabilities {
 
     /// A human-readable, one-line summary.
     pub fn summary(&self) -> String {
-        let ProbedCapabilities { gcm_iv, ec_point, unwrap_value_len, sessions_max, schemes, self_test } = self.probed;
+        let ProbedCapabilities { gcm_iv, ec_point, unwrap_value_len, sessions_max, schemes, self_test } = &self.probed;
         let lowercase = |lowercase: String| lowercase.to_ascii_lowercase();
         format!(
             "profile {} ({}), GCM IV by {}, EC point {}, unwrap length {}, KWP {}, sessions {}, restart {}, \
@@ -184,42 +184,8 @@ impl Capabilities {
                 SelfTest::Vectors => "vectors",
                 SelfTest::RoundTrip => "round trip",
             },
-            schemes.names().join(" "),
+            schemes.iter().map(|scheme| scheme.as_str()).collect::<Vec<_>>().join(" "),
         )
-    }
-}
-
-/// The signature schemes that an HSM supports.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Schemes {
-    pub p256: bool,
-    pub secp256k1: bool,
-    pub ed25519: bool,
-    pub rsa_pss: bool,
-    pub rsa_pkcs1: bool,
-}
-
-impl Schemes {
-    /// Whether the HSM supports this scheme.
-    pub fn supports(self, scheme: ExactHsmScheme) -> bool {
-        match scheme {
-            ExactHsmScheme::EcdsaP256 => self.p256,
-            ExactHsmScheme::EcdsaSecp256k1 => self.secp256k1,
-            ExactHsmScheme::Ed25519 => self.ed25519,
-            ExactHsmScheme::Rsa3072 => self.rsa_pss,
-            ExactHsmScheme::Rsa3072Pkcs1 => self.rsa_pkcs1,
-            _ => false,
-        }
-    }
-
-    /// The names of the supported schemes.
-    pub fn names(self) -> Vec<&'static str> {
-        ExactHsmScheme::ALL
-            .iter()
-            .copied()
-            .filter(|scheme| self.supports(*scheme))
-            .map(ExactHsmScheme::as_str)
-            .collect()
     }
 }
 

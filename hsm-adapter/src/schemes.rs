@@ -3,14 +3,14 @@
 use crate::fault::{Fault, FaultClass};
 use crate::keys::signing_keys;
 use crate::module::Pkcs11Token;
-use crate::profile::Schemes;
 use crate::templates::Templates;
 use cryptoki::mechanism::MechanismType;
 use cryptoki::session::Session;
 use tally_domain::ExactHsmScheme;
+use tally_domain::algorithm::{Algorithm, Curve, Padding, RsaSize};
 
 /// Probes the schemes that the HSM supports.
-pub fn probe(token: &Pkcs11Token, session: &Session, templates: Templates) -> Result<Schemes, Fault> {
+pub fn probe(token: &Pkcs11Token, session: &Session, templates: Templates) -> Result<Vec<ExactHsmScheme>, Fault> {
     // Use the mechanism list, because SoftHSM also returns information about mechanisms that it does not allow.
     let mechanisms = token.module.context.get_mechanism_list(token.slot())?;
     let ecdsa = mechanisms.contains(&MechanismType::ECDSA);
@@ -22,25 +22,36 @@ pub fn probe(token: &Pkcs11Token, session: &Session, templates: Templates) -> Re
         Err(fault) if p256 && fault.class == FaultClass::Unknown => Ok(false),
         outcome => is_supported(outcome),
     };
-    let secp256k1 = ecdsa && supports(ExactHsmScheme::EcdsaSecp256k1)?;
-    Ok(Schemes {
-        p256,
-        secp256k1,
-        ed25519: supports(ExactHsmScheme::Ed25519)?,
-        rsa_pss: supports_rsa(token, &mechanisms, MechanismType::RSA_PKCS_PSS)?,
-        rsa_pkcs1: supports_rsa(token, &mechanisms, MechanismType::RSA_PKCS)?,
-    })
+    let mut schemes = Vec::new();
+    for &scheme in ExactHsmScheme::ALL {
+        let is_offered = match scheme.algorithm() {
+            Algorithm::Ecdsa(Curve::P256) => p256,
+            Algorithm::Ecdsa(_) => ecdsa && supports(scheme)?,
+            Algorithm::Ed25519 => supports(scheme)?,
+            Algorithm::Rsa(size, Padding::Pss) => supports_rsa(token, &mechanisms, size, MechanismType::RSA_PKCS_PSS)?,
+            Algorithm::Rsa(size, Padding::Pkcs1) => supports_rsa(token, &mechanisms, size, MechanismType::RSA_PKCS)?,
+        };
+        if is_offered {
+            schemes.push(scheme);
+        }
+    }
+    Ok(schemes)
 }
 
-/// Whether the HSM supports RSA keys with this padding, according to its mechanism information. Generating a trial pair
-/// would take a second.
-fn supports_rsa(token: &Pkcs11Token, mechanisms: &[MechanismType], padding: MechanismType) -> Result<bool, Fault> {
+/// Whether the HSM supports RSA keys with this size and padding, according to its mechanism information. Generating a
+/// trial pair would take a second.
+fn supports_rsa(
+    token: &Pkcs11Token,
+    mechanisms: &[MechanismType],
+    size: RsaSize,
+    padding: MechanismType,
+) -> Result<bool, Fault> {
     for mechanism in [MechanismType::RSA_PKCS_KEY_PAIR_GEN, padding] {
         if !mechanisms.contains(&mechanism) {
             return Ok(false);
         }
         let info = token.module.context.get_mechanism_info(token.slot(), mechanism)?;
-        if u64::try_from(info.max_key_size()).unwrap_or(0) < signing_keys::RSA_BITS {
+        if u64::try_from(info.max_key_size()).unwrap_or(0) < size.bits() {
             return Ok(false);
         }
     }

@@ -122,7 +122,7 @@ pub fn decode_hsm_sign_request(
         return Err(Reason::KeyNotActive.into());
     }
     let Decoded { facts, jobs, account_nonce } = payload::for_hsm_key(verified.edition(), intent, record)?;
-    let public_key = record.exact_public_key().ok_or(Reason::KeyPurpose)?.clone();
+    let public_key = record.public_key().ok_or(Reason::KeyPurpose)?.clone();
     Ok(HsmSignRequest { record: record.clone(), public_key, facts, jobs, account_nonce, verified })
 }
 
@@ -142,7 +142,7 @@ impl Operation for HsmSignRequest {
     }
 
     fn exclusion_key(&self, bundle: &Bundle) -> Option<Digest> {
-        let sender = || self.public_key.key().secp256k1_compressed();
+        let sender = || self.public_key.secp256k1_compressed();
         exclusion_key(bundle, self.intent(), &self.facts, self.account_nonce, sender)
     }
 }
@@ -183,10 +183,10 @@ fn verified_result(
     let verified = |(job, bytes): (&Job, Vec<u8>)| {
         public_key.verify(job.to_sign.message(), &bytes).map_err(|_| Reason::Hsm)?;
         let recovery_id = match &job.to_sign {
-            ToSign::Digest(digest) => public_key.key().recovery_id(&digest.0, &bytes).unwrap_or_default().into(),
+            ToSign::Digest(digest) => public_key.recovery_id(&digest.0, &bytes).unwrap_or_default().into(),
             ToSign::LongDigest(_) | ToSign::Message(_) | ToSign::Output { .. } => 0,
         };
-        Ok(JobResult::new(job, public_key.key().to_spki(), WireSignature { bytes, recovery_id }))
+        Ok(JobResult::new(job, public_key.to_spki(), WireSignature { bytes, recovery_id }))
     };
     let verified = jobs.iter().zip(signatures).map(verified).collect::<Result<_, Refusal>>()?;
     let result =

@@ -85,10 +85,10 @@ fn hsm_key_facts(key: &HsmKeyRecord) -> Result<KeyFacts, Refusal> {
             ));
         }
     };
-    let point = public.key().secp256k1_compressed().filter(|_| key.purpose == ExactPurpose::Transaction);
+    let point = public.secp256k1_compressed().filter(|_| key.purpose == ExactPurpose::Transaction);
     let evm_address = point.and_then(|point| tally_chains::evm_address(&point).ok());
     let spec = ExactHsmKeySpec::new(public.scheme(), key.purpose, key.home.clone()).map_err(|_| Reason::Tampered)?;
-    Ok(KeyFacts { shape: KeyShape::Hsm(spec), public_key: public.key().to_spki(), evm_address })
+    Ok(KeyFacts { shape: KeyShape::Hsm(spec), public_key: public.to_spki(), evm_address })
 }
 
 /// Checks that a key may be retired or destroyed now. A frozen key can be retired, so an abused key need not be

@@ -12,7 +12,7 @@ use aws_lc_rs::rsa::{KeyPair, KeySize, OAEP_SHA1_MGF1SHA1, OaepPrivateDecrypting
 use aws_lc_rs::signature::KeyPair as _;
 use cryptoki::object::Attribute;
 use std::path::Path;
-use tally_domain::{ExactHsmScheme, ExactPublicKey, SecretBytes};
+use tally_domain::{ExactHsmScheme, SecretBytes};
 use tally_hsm_adapter::{Config, HsmPair, Pkcs11Hsm, Role, provision, provision_pair};
 use tally_ports::hsm::{
     BackupHsm as _, HomeKey, Hsm, HsmError, IndexKeyId, InstalledKey, ObjectId, RecoverableKey, SealParams, StrictKey,
@@ -121,7 +121,9 @@ pub fn signing_key_is_restored_on_another_hsm_or_reported_as_not_exportable<K: K
                 let backup = created.unwrap();
                 recovery.restore(&new, HomeKey::Signing(id, scheme), &backup).unwrap();
                 let signature = wait(new.sign(id, scheme, vec![7; 32])).unwrap();
-                ExactPublicKey::new(backup.public_key.unwrap(), scheme).unwrap().verify(&[7; 32], &signature).unwrap();
+                let public = backup.public_key.unwrap();
+                assert_eq!(public.scheme(), scheme);
+                public.verify(&[7; 32], &signature).unwrap();
             }
         }
     }

@@ -11,8 +11,9 @@ use cryptoki::mechanism::{Mechanism, MechanismType};
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
 use cryptoki::session::Session;
 use std::path::Path;
+use tally_domain::algorithm::Algorithm;
 use tally_domain::spki::Parts;
-use tally_domain::{Digest, ExactHsmScheme, ExactPublicKey, HsmScheme, PublicKey};
+use tally_domain::{Digest, ExactHsmScheme, ExactPublicKey};
 use tally_hsm_adapter::Pkcs11Hsm;
 use tally_ports::hsm::{BreakerState, Hsm, HsmError, ObjectId};
 
@@ -40,7 +41,7 @@ fn to_sign(scheme: ExactHsmScheme, message: &[u8]) -> Vec<u8> {
 }
 
 /// Verifies with libraries that the adapter does not use: AWS-LC and libsecp256k1.
-fn verifies_independently(key: &PublicKey, scheme: ExactHsmScheme, message: &[u8], signature: &[u8]) -> bool {
+fn verifies_independently(key: &ExactPublicKey, scheme: ExactHsmScheme, message: &[u8], signature: &[u8]) -> bool {
     match (scheme, key.parts()) {
         (ExactHsmScheme::EcdsaP256, Parts::Point { x, y }) => {
             let point = [&[4], &x[..], &y].concat();
@@ -66,12 +67,11 @@ pub fn every_scheme_signs_and_other_libraries_verify<K: Kind>(dir: &Path) {
     let (_token, hsm) = TestHsm::ready::<K>(dir);
     for (n, scheme) in supported_schemes::<K>() {
         let key = wait(hsm.create_signing_key(id(n), scheme)).unwrap();
-        let exact_key = ExactPublicKey::new(key.clone(), scheme).unwrap();
         // Half of SoftHSM's ECDSA signatures have a high s, which the adapter must never return.
         for i in 0..16_u8 {
             let message = [b"message ", &[i][..]].concat();
             let signature = wait(hsm.sign(id(n), scheme, to_sign(scheme, &message))).unwrap();
-            exact_key.verify(&to_sign(scheme, &message), &signature).unwrap();
+            key.verify(&to_sign(scheme, &message), &signature).unwrap();
             assert!(verifies_independently(&key, scheme, &message, &signature), "{scheme}");
             assert!(!verifies_independently(&key, scheme, b"another", &signature), "{scheme}");
         }
@@ -99,7 +99,7 @@ pub fn retried_creation_returns_the_same_key_and_rejects_another_scheme<K: Kind>
     for (n, scheme) in supported_schemes::<K>() {
         let first = wait(hsm.create_signing_key(id(n), scheme)).unwrap();
         assert_eq!(wait(hsm.create_signing_key(id(n), scheme)).unwrap(), first);
-        if scheme.category() != HsmScheme::Rsa3072 {
+        if !matches!(scheme.algorithm(), Algorithm::Rsa(..)) {
             assert_ne!(wait(hsm.create_signing_key(id(n + 100), scheme)).unwrap(), first);
         }
     }

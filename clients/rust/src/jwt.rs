@@ -73,7 +73,7 @@ impl UnsignedJwt {
         }
         let invalid = |BadJwt(want)| ClientError::Order { field: "claims", want };
         let signing_input =
-            jwt::signing_input((algorithm, &key.key().jwk_thumbprint()), claims, times, id).map_err(invalid)?;
+            jwt::signing_input((algorithm, &key.jwk_thumbprint()), claims, times, id).map_err(invalid)?;
         let content = JwtContent::of_signing_input(signing_input.expose()).map_err(invalid)?;
         Ok(Self { key: key.clone(), signing_input, content })
     }

@@ -8,7 +8,7 @@ use crate::templates::Templates;
 use cryptoki::object::{Attribute, AttributeType, ObjectHandle};
 use cryptoki::session::Session;
 use tally_domain::dsse::VerifyingKey;
-use tally_domain::{Digest, ExactHsmScheme, HsmScheme, PublicKey, spki};
+use tally_domain::{Digest, ExactHsmScheme, HsmScheme, PublicKey};
 use tally_ports::hsm::ObjectId;
 
 /// Chooses the scheme of a new identity key by trying it. The mechanism list is not reliable, because an HSM's mode may
@@ -79,7 +79,8 @@ pub fn sign(session: &Session, key: ObjectHandle, public: &VerifyingKey, message
         VerifyingKey::Ed25519(_) => signing_keys::sign(session, key, ExactHsmScheme::Ed25519, message),
         VerifyingKey::P256(_) => {
             let signature = signing_keys::sign(session, key, ExactHsmScheme::EcdsaP256, &Digest::of(message).0)?;
-            spki::low_s(HsmScheme::EcdsaP256, &signature)
+            ExactHsmScheme::EcdsaP256
+                .normalize(&signature)
                 .map_err(|_| Fault::bad_result("C_Sign", "a malformed ECDSA signature"))
         }
     }

@@ -9,7 +9,8 @@ use cryptoki::mechanism::rsa::{PkcsMgfType, PkcsPssParams};
 use cryptoki::mechanism::{Mechanism, MechanismType};
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
 use cryptoki::session::Session;
-use tally_domain::{ExactHsmScheme, HsmScheme, PublicKey, digest_info};
+use tally_domain::algorithm::{Algorithm, Curve, Padding};
+use tally_domain::{ExactHsmScheme, ExactPublicKey, digest_info};
 use tally_ports::hsm::{HsmError, ObjectId};
 
 const LABEL: &str = "tally-signing";
@@ -29,27 +30,27 @@ const ED25519_PARAMS: [u8; 5] = [0x06, 0x03, 0x2b, 0x65, 0x70];
 /// 65537.
 const RSA_EXPONENT: [u8; 3] = [1, 0, 1];
 
-/// Bits of a modulus.
-pub const RSA_BITS: u64 = 3072;
-
 /// DER headers of octet strings of 65 and 32 bytes. Some HSMs put one before a point, as PKCS#11 specifies for
 /// Weierstrass curves, and some do not.
 const POINT_HEADERS: [[u8; 2]; 2] = [[0x04, 0x41], [0x04, 0x20]];
 
 /// The label, type, mechanism and usage of a private key.
 pub fn private_key_spec(scheme: ExactHsmScheme) -> (&'static str, KeyType, MechanismType, Vec<Attribute>) {
-    let (key_type, mechanism) = match scheme.category() {
-        HsmScheme::EcdsaP256 | HsmScheme::EcdsaSecp256k1 => (KeyType::EC, MechanismType::ECDSA),
-        HsmScheme::Ed25519 => (KeyType::EC_EDWARDS, MechanismType::EDDSA),
-        HsmScheme::Rsa3072 if scheme == ExactHsmScheme::Rsa3072Pkcs1 => (KeyType::RSA, MechanismType::RSA_PKCS),
-        HsmScheme::Rsa3072 => (KeyType::RSA, MechanismType::RSA_PKCS_PSS),
+    let (key_type, mechanism) = match scheme.algorithm() {
+        Algorithm::Ecdsa(_) => (KeyType::EC, MechanismType::ECDSA),
+        Algorithm::Ed25519 => (KeyType::EC_EDWARDS, MechanismType::EDDSA),
+        Algorithm::Rsa(_, Padding::Pkcs1) => (KeyType::RSA, MechanismType::RSA_PKCS),
+        Algorithm::Rsa(_, Padding::Pss) => (KeyType::RSA, MechanismType::RSA_PKCS_PSS),
     };
     let usage = vec![Attribute::Sign(true), Attribute::SignRecover(false), Attribute::Decrypt(false)];
     (label(scheme), key_type, mechanism, usage)
 }
 
 fn label(scheme: ExactHsmScheme) -> &'static str {
-    if scheme == ExactHsmScheme::Rsa3072Pkcs1 { PKCS1_LABEL } else { LABEL }
+    match scheme.algorithm().padding() {
+        Some(Padding::Pkcs1) => PKCS1_LABEL,
+        Some(Padding::Pss) | None => LABEL,
+    }
 }
 
 /// Identifies one of our signing keys by its label, ID and type. Both ECDSA curves count as P-256 here, because their
@@ -132,20 +133,25 @@ pub fn try_signing(session: &Session, scheme: ExactHsmScheme, supported: Templat
 
 /// The mechanism that makes a pair, and the attributes that choose its curve or size.
 fn key_params(scheme: ExactHsmScheme) -> (Mechanism<'static>, Vec<Attribute>) {
-    let curve = |params: &[u8]| vec![Attribute::EcParams(params.to_vec())];
-    match scheme.category() {
-        HsmScheme::EcdsaP256 => (Mechanism::EccKeyPairGen, curve(&P256_PARAMS)),
-        HsmScheme::EcdsaSecp256k1 => (Mechanism::EccKeyPairGen, curve(&SECP256K1_PARAMS)),
-        HsmScheme::Ed25519 => (Mechanism::EccEdwardsKeyPairGen, curve(&ED25519_PARAMS)),
-        HsmScheme::Rsa3072 => {
-            let size = [Attribute::ModulusBits(RSA_BITS.into()), Attribute::PublicExponent(RSA_EXPONENT.to_vec())];
+    match scheme.algorithm() {
+        Algorithm::Ecdsa(curve) => (Mechanism::EccKeyPairGen, vec![Attribute::EcParams(curve_params(curve).into())]),
+        Algorithm::Ed25519 => (Mechanism::EccEdwardsKeyPairGen, vec![Attribute::EcParams(ED25519_PARAMS.into())]),
+        Algorithm::Rsa(size, _) => {
+            let size = [Attribute::ModulusBits(size.bits().into()), Attribute::PublicExponent(RSA_EXPONENT.to_vec())];
             (Mechanism::RsaPkcsKeyPairGen, size.to_vec())
         }
     }
 }
 
+fn curve_params(curve: Curve) -> &'static [u8] {
+    match curve {
+        Curve::P256 => &P256_PARAMS,
+        Curve::Secp256k1 => &SECP256K1_PARAMS,
+    }
+}
+
 /// Reads a public key from the HSM.
-pub fn read_public_key(session: &Session, id: ObjectId, scheme: ExactHsmScheme) -> Result<PublicKey, Fault> {
+pub fn read_public_key(session: &Session, id: ObjectId, scheme: ExactHsmScheme) -> Result<ExactPublicKey, Fault> {
     let name = || Key::Signing(id, scheme).name();
     let found = find_public_keys(session, id)?;
     let [handle] = found.as_slice() else {
@@ -156,26 +162,23 @@ pub fn read_public_key(session: &Session, id: ObjectId, scheme: ExactHsmScheme) 
         ))
         .into());
     };
-    let types = match scheme.category() {
-        HsmScheme::Rsa3072 => vec![AttributeType::Modulus, AttributeType::PublicExponent],
-        _ => vec![AttributeType::EcPoint, AttributeType::EcParams],
+    let types = match scheme.algorithm() {
+        Algorithm::Rsa(..) => vec![AttributeType::Modulus, AttributeType::PublicExponent],
+        Algorithm::Ecdsa(_) | Algorithm::Ed25519 => vec![AttributeType::EcPoint, AttributeType::EcParams],
     };
     let attributes = session.get_attributes(*handle, &types)?;
-    let bytes = match (scheme.category(), attributes.as_slice()) {
-        (HsmScheme::Rsa3072, [Attribute::Modulus(n), Attribute::PublicExponent(e)]) if *e == RSA_EXPONENT => {
+    let bytes = match (scheme.algorithm(), attributes.as_slice()) {
+        (Algorithm::Rsa(..), [Attribute::Modulus(n), Attribute::PublicExponent(e)]) if *e == RSA_EXPONENT => {
             Some(n.clone())
         }
-        (HsmScheme::EcdsaP256, [Attribute::EcPoint(p), Attribute::EcParams(c)]) if *c == P256_PARAMS => {
-            Some(raw_point(p))
-        }
-        (HsmScheme::EcdsaSecp256k1, [Attribute::EcPoint(p), Attribute::EcParams(c)]) if *c == SECP256K1_PARAMS => {
+        (Algorithm::Ecdsa(curve), [Attribute::EcPoint(p), Attribute::EcParams(c)]) if c == curve_params(curve) => {
             Some(raw_point(p))
         }
         // HSMs identify the Edwards curve either by OID or by name, so only the point is checked.
-        (HsmScheme::Ed25519, [Attribute::EcPoint(p), _]) => Some(raw_point(p)),
+        (Algorithm::Ed25519, [Attribute::EcPoint(p), _]) => Some(raw_point(p)),
         _ => None,
     };
-    let key = bytes.and_then(|bytes| PublicKey::from_key(scheme.category(), &bytes).ok());
+    let key = bytes.and_then(|bytes| ExactPublicKey::from_key(scheme, &bytes).ok());
     key.ok_or_else(|| config_error(format!("{} in the HSM is not a valid {scheme} key", name())).into())
 }
 
@@ -186,15 +189,15 @@ pub fn find_public_keys(session: &Session, id: ObjectId) -> Result<Vec<ObjectHan
 
 /// Signs a digest or, for Ed25519, the message itself.
 pub fn sign(session: &Session, key: ObjectHandle, scheme: ExactHsmScheme, to_sign: &[u8]) -> Result<Vec<u8>, Fault> {
-    let mechanism = match scheme.category() {
-        HsmScheme::EcdsaP256 | HsmScheme::EcdsaSecp256k1 => Mechanism::Ecdsa,
-        HsmScheme::Ed25519 => Mechanism::Eddsa(EddsaParams::new(EddsaSignatureScheme::Pure)),
+    let mechanism = match scheme.algorithm() {
+        Algorithm::Ecdsa(_) => Mechanism::Ecdsa,
+        Algorithm::Ed25519 => Mechanism::Eddsa(EddsaParams::new(EddsaSignatureScheme::Pure)),
         // This mechanism pads any bytes, so the name of the hash function is added here.
-        HsmScheme::Rsa3072 if scheme == ExactHsmScheme::Rsa3072Pkcs1 => {
+        Algorithm::Rsa(_, Padding::Pkcs1) => {
             let unsupported = || HsmError::Unsupported { detail: format!("digests of {} bytes", to_sign.len()) };
             return Ok(session.sign(&Mechanism::RsaPkcs, key, &digest_info(to_sign).ok_or_else(unsupported)?)?);
         }
-        HsmScheme::Rsa3072 => Mechanism::RsaPkcsPss(PkcsPssParams {
+        Algorithm::Rsa(_, Padding::Pss) => Mechanism::RsaPkcsPss(PkcsPssParams {
             hash_alg: MechanismType::SHA256,
             mgf: PkcsMgfType::MGF1_SHA256,
             s_len: 32.into(),

@@ -7,14 +7,14 @@
 
 use super::error::WireError;
 use super::status::WireStatus;
-use super::values::{WireInstalledKey, WireRowCiphertext};
+use super::values::{WireInstalledKey, WirePublicKey, WireRowCiphertext};
 use super::{Bytes, Malformed};
 use crate::pairing::PairedHsmInfo;
 use crate::worker_session::Proof;
 use serde::{Deserialize, Serialize};
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::token::Fingerprint;
-use tally_domain::{PublicKey, SecretBytes};
+use tally_domain::{ExactPublicKey, SecretBytes};
 use tally_ports::hsm::{
     DataKey, GeneratedKek, HsmError, HsmStatus, InstalledKey, KeyCheckValue, RecoverableKey, RowCiphertext,
 };
@@ -27,21 +27,38 @@ pub enum Response<'a> {
     Done,
     Bytes(Bytes<'a>),
     Identity(String),
-    PublicKey(Vec<u8>),
-    Kek { check_value: [u8; 3], transfer: Option<Vec<u8>> },
+    PublicKey(WirePublicKey),
+    Kek {
+        check_value: [u8; 3],
+        transfer: Option<Vec<u8>>,
+    },
     CheckValue([u8; 3]),
     KeyForStandby(Option<Vec<u8>>),
-    DataKey { plaintext: Bytes<'a>, sealed: Bytes<'a> },
+    DataKey {
+        plaintext: Bytes<'a>,
+        sealed: Bytes<'a>,
+    },
     Status(Box<WireStatus>),
     Liveness(Liveness),
-    PairedHsmInfo { label: String, serial: String, manufacturer: String, identity: String, is_paired: bool },
+    PairedHsmInfo {
+        label: String,
+        serial: String,
+        manufacturer: String,
+        identity: String,
+        is_paired: bool,
+    },
     WrappedTransferKeys([Vec<u8>; 2]),
     Proof(Proof),
     Fingerprints(Vec<[u8; 32]>),
     SealedRows(Vec<WireRowCiphertext<'a>>),
     UnsealedRows(Vec<Option<Bytes<'a>>>),
     InstalledKey(WireInstalledKey),
-    RecoverableKey { installed: WireInstalledKey, public_key: Option<Vec<u8>>, carrier: Vec<u8>, wrapped: Vec<u8> },
+    RecoverableKey {
+        installed: WireInstalledKey,
+        public_key: Option<WirePublicKey>,
+        carrier: Vec<u8>,
+        wrapped: Vec<u8>,
+    },
 }
 
 /// The response to a liveness probe, which does not involve the HSM.
@@ -94,8 +111,8 @@ wire_results! {
         Response::Bytes(bytes) => bytes.to_secret();
     VerifyingKey: |key| Response::Identity(key.to_string()),
         Response::Identity(key) => Self::parse(&key).ok()?;
-    PublicKey: |key| Response::PublicKey(key.to_spki()),
-        Response::PublicKey(spki) => Self::from_spki(&spki).ok()?;
+    ExactPublicKey: |key| Response::PublicKey(key.into()),
+        Response::PublicKey(key) => Self::try_from(key).ok()?;
     GeneratedKek: |kek| Response::Kek { check_value: kek.check_value.0, transfer: kek.wrapped_for_standby.clone() },
         Response::Kek { check_value, transfer } => Self { check_value: KeyCheckValue(check_value), wrapped_for_standby: transfer };
     KeyCheckValue: |value| Response::CheckValue(value.0),
@@ -134,12 +151,12 @@ wire_results! {
     RecoverableKey:
         |key| Response::RecoverableKey {
             installed: (&key.installed).into(),
-            public_key: key.public_key.as_ref().map(PublicKey::to_spki),
+            public_key: key.public_key.as_ref().map(Into::into),
             carrier: key.carrier.clone(),
             wrapped: key.wrapped.clone(),
         },
         Response::RecoverableKey { installed, public_key, carrier, wrapped } => {
-            let public_key = public_key.as_deref().map(PublicKey::from_spki).transpose().ok()?;
+            let public_key = public_key.map(ExactPublicKey::try_from).transpose().ok()?;
             Self { installed: installed.into(), public_key, carrier, wrapped }
         };
 }

@@ -6,7 +6,7 @@
 
 use super::{Bytes, Malformed};
 use serde::{Deserialize, Serialize};
-use tally_domain::ExactHsmScheme;
+use tally_domain::{ExactHsmScheme, ExactPublicKey};
 use tally_ports::hsm::{
     HomeKey, IndexKeyId, InstalledKey, KekId, KeyCheckValue, ObjectId, RowCiphertext, SealParams, StrictKey, VaultKey,
 };
@@ -144,5 +144,27 @@ impl From<&InstalledKey> for WireInstalledKey {
 impl From<WireInstalledKey> for InstalledKey {
     fn from(key: WireInstalledKey) -> Self {
         Self { check_value: key.check_value.map(KeyCheckValue), wrapped_for_standby: key.transfer }
+    }
+}
+
+/// [`ExactPublicKey`].
+#[derive(Serialize, Deserialize)]
+pub struct WirePublicKey {
+    scheme: u32,
+    spki: Vec<u8>,
+}
+
+impl From<&ExactPublicKey> for WirePublicKey {
+    fn from(key: &ExactPublicKey) -> Self {
+        Self { scheme: key.scheme().number(), spki: key.to_spki() }
+    }
+}
+
+impl TryFrom<WirePublicKey> for ExactPublicKey {
+    type Error = Malformed;
+
+    fn try_from(key: WirePublicKey) -> Result<Self, Malformed> {
+        let scheme = ExactHsmScheme::from_number(key.scheme).ok_or(Malformed)?;
+        Self::from_spki(scheme, &key.spki).map_err(|_| Malformed)
     }
 }

@@ -3,7 +3,7 @@
 use super::{Attempt, WorkerSession};
 use crate::fault::Fault;
 use crate::keys::{Key, signing_keys};
-use tally_domain::{Digest, ExactHsmScheme, ExactPublicKey, HsmScheme, PublicKey, spki};
+use tally_domain::{ExactHsmScheme, ExactPublicKey};
 use tally_ports::hsm::{HsmError, ObjectId};
 
 /// Test message, signed with a new key pair to check that its keys match. No client message has this prefix.
@@ -12,31 +12,27 @@ const PROBE: &[u8] = b"tally/v1/signing-probe";
 impl WorkerSession {
     /// Creates a key, or finds the one that an earlier attempt created. Returns the public key, after checking that it
     /// verifies a signature by the private key.
-    pub fn ensure_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Result<PublicKey, Fault> {
+    pub fn ensure_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Result<ExactPublicKey, Fault> {
         self.require_scheme(scheme)?;
         self.create_key(Key::Signing(id, scheme), Attempt::Retry)?;
         let public = {
             let _changing = self.lock_exclusive()?;
             signing_keys::read_public_key(self.session()?, id, scheme)?
         };
-        self.check_key_pair(id, scheme, &public).map(|()| public)
+        self.check_key_pair(id, &public).map(|()| public)
     }
 
     pub(super) fn require_scheme(&self, scheme: ExactHsmScheme) -> Result<(), Fault> {
-        if self.shared.capabilities.get().is_some_and(|c| !c.probed.schemes.supports(scheme)) {
+        if self.shared.capabilities.get().is_some_and(|c| !c.probed.schemes.contains(&scheme)) {
             return Err(HsmError::Unsupported { detail: format!("{scheme} keys") }.into());
         }
         Ok(())
     }
 
     /// Fails unless the public key verifies a signature by the key in the HSM.
-    pub(super) fn check_key_pair(&self, id: ObjectId, scheme: ExactHsmScheme, public: &PublicKey) -> Result<(), Fault> {
-        let public = ExactPublicKey::new(public.clone(), scheme).map_err(|_| invalid_signature())?;
-        let probe = match scheme.category() {
-            HsmScheme::Ed25519 => PROBE.to_vec(),
-            HsmScheme::EcdsaP256 | HsmScheme::EcdsaSecp256k1 | HsmScheme::Rsa3072 => Digest::of(PROBE).0.to_vec(),
-        };
-        let signature = self.sign_with_client_key(id, scheme, &probe)?;
+    pub(super) fn check_key_pair(&self, id: ObjectId, public: &ExactPublicKey) -> Result<(), Fault> {
+        let probe = public.scheme().signing_input(PROBE);
+        let signature = self.sign_with_client_key(id, public.scheme(), &probe)?;
         public.verify(&probe, &signature).map_err(|_| invalid_signature())
     }
 
@@ -55,12 +51,7 @@ impl WorkerSession {
         let signature = self.with_key(Key::Signing(id, scheme), |session, handle| {
             signing_keys::sign(session, handle, scheme, to_sign)
         })?;
-        match scheme.category() {
-            HsmScheme::EcdsaP256 | HsmScheme::EcdsaSecp256k1 => {
-                spki::low_s(scheme.category(), &signature).map_err(|_| invalid_signature())
-            }
-            HsmScheme::Ed25519 | HsmScheme::Rsa3072 => Ok(signature),
-        }
+        scheme.normalize(&signature).map_err(|_| invalid_signature())
     }
 }
 

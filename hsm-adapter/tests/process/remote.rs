@@ -5,7 +5,7 @@ use crate::fixture::{Fixture, wait, wait_until};
 use rustix::process::Signal;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
-use tally_domain::{Digest, ExactHsmScheme, ExactPublicKey, SecretBytes};
+use tally_domain::{Digest, ExactHsmScheme, SecretBytes};
 use tally_hsm_adapter::{PinSource, RemoteConfig, RemoteHsm, hsmd_path, provision_remote};
 use tally_ports::hsm::{
     BreakerState, Hsm, HsmError, Isolation, KekId, ObjectId, PinState, SealParams, SealingKeyId, StrictKey,
@@ -58,7 +58,8 @@ fn every_operation_passes_through_the_pipe_and_back() {
         let public = wait(hsm.create_signing_key(ObjectId([n; 16]), scheme)).unwrap();
         let to_sign = Digest::of(b"message").0.to_vec();
         let signature = wait(hsm.sign(ObjectId([n; 16]), scheme, to_sign.clone())).unwrap();
-        ExactPublicKey::new(public, scheme).unwrap().verify(&to_sign, &signature).unwrap();
+        assert_eq!(public.scheme(), scheme);
+        public.verify(&to_sign, &signature).unwrap();
     }
 
     let seal = |n: u8, aad: &[u8]| SealParams { kek: KekId([n; 16]), aad: aad.to_vec() };

@@ -105,8 +105,8 @@ pub fn taproot_address(output_key: &[u8], network: BitcoinNetwork) -> Result<Str
 }
 
 /// The network as the `bitcoin` crate names it.
-pub fn library_network(network: impl Into<ExactNetwork>) -> bitcoin::Network {
-    match network.into() {
+pub fn library_network(network: ExactNetwork) -> bitcoin::Network {
+    match network {
         ExactNetwork::BitcoinTestnet => bitcoin::Network::Testnet,
         ExactNetwork::BitcoinTestnet4 => bitcoin::Network::Testnet4,
         ExactNetwork::BitcoinSignet => bitcoin::Network::Signet,

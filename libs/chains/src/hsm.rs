@@ -3,8 +3,9 @@
 //! message, which is computed here and not in the HSM.
 
 use crate::{ChainError, Decoded, ToSign, evm, iso20022, raw, solana, tron, typed_data};
+use tally_domain::algorithm::{Algorithm, Curve, Padding};
 use tally_domain::facts::Facts;
-use tally_domain::{Digest, Edition, ExactHsmScheme, HsmScheme, PayloadKind, Scheme};
+use tally_domain::{Digest, Edition, ExactHsmScheme, PayloadKind, Scheme};
 
 /// Reads the content of an intent for a key in an HSM, as [`crate::decode`] does for a threshold key.
 ///
@@ -13,12 +14,12 @@ use tally_domain::{Digest, Edition, ExactHsmScheme, HsmScheme, PayloadKind, Sche
 /// that scheme.
 pub fn decode_hsm(
     kind: PayloadKind,
-    scheme: impl Into<ExactHsmScheme>,
+    scheme: ExactHsmScheme,
     chain: &str,
     content: &[u8],
 ) -> Result<Decoded, ChainError> {
     let edition = crate::edition_without_bundle(kind);
-    read(edition, kind, scheme.into(), chain, content).and_then(solana::reject_disguised_transaction)
+    read(edition, kind, scheme, chain, content).and_then(solana::reject_disguised_transaction)
 }
 
 /// Like [`decode_hsm`], but under the rules of the given edition. Nodes use this function.
@@ -28,52 +29,53 @@ pub fn decode_hsm(
 pub fn decode_hsm_as(
     edition: Edition,
     kind: PayloadKind,
-    scheme: impl Into<ExactHsmScheme>,
+    scheme: ExactHsmScheme,
     chain: &str,
     content: &[u8],
 ) -> Result<Decoded, ChainError> {
-    let decoded = read(edition, kind, scheme.into(), chain, content).and_then(solana::reject_disguised_transaction)?;
+    let decoded = read(edition, kind, scheme, chain, content).and_then(solana::reject_disguised_transaction)?;
     evm::limits::check_gas_limit(edition, kind, content).map(|()| decoded)
 }
 
 fn read(
     edition: Edition,
     kind: PayloadKind,
-    exact_scheme: ExactHsmScheme,
+    scheme: ExactHsmScheme,
     chain: &str,
     content: &[u8],
 ) -> Result<Decoded, ChainError> {
-    let scheme = exact_scheme.category();
-    match (kind, scheme) {
-        (PayloadKind::EvmTransaction, HsmScheme::EcdsaSecp256k1) => evm::decode(edition, chain, content),
-        (PayloadKind::TypedData, HsmScheme::EcdsaSecp256k1) => typed_data::decode(edition, chain, content),
+    match (kind, scheme.algorithm()) {
+        (PayloadKind::EvmTransaction, Algorithm::Ecdsa(Curve::Secp256k1)) => evm::decode(edition, chain, content),
+        (PayloadKind::TypedData, Algorithm::Ecdsa(Curve::Secp256k1)) => typed_data::decode(edition, chain, content),
         (PayloadKind::Message | PayloadKind::PersonalMessage | PayloadKind::RawDigest | PayloadKind::RawDigests, _)
             if !chain.is_empty() =>
         {
             Err(ChainError::MessageForChain)
         }
         (PayloadKind::Iso20022, _) if !chain.is_empty() => Err(ChainError::PaymentForChain),
-        (PayloadKind::PersonalMessage, HsmScheme::EcdsaSecp256k1) => {
+        (PayloadKind::PersonalMessage, Algorithm::Ecdsa(Curve::Secp256k1)) => {
             crate::message::decode(edition, Scheme::EcdsaSecp256k1, content)
         }
         (PayloadKind::EvmTransaction | PayloadKind::TypedData | PayloadKind::PersonalMessage, _) => {
-            Err(ChainError::HsmKeyScheme { scheme })
+            Err(ChainError::HsmKeyScheme { scheme: scheme.category() })
         }
         (PayloadKind::Message, _) => message(edition, scheme, content),
-        (PayloadKind::Iso20022, HsmScheme::Ed25519) => iso20022::decode(edition, Scheme::Ed25519, content),
-        // All other schemes sign the SHA-256 of the file.
-        (PayloadKind::Iso20022, _) => iso20022::decode(edition, Scheme::EcdsaSecp256k1, content),
+        (PayloadKind::Iso20022, Algorithm::Ed25519) => iso20022::decode(edition, Scheme::Ed25519, content),
+        // These schemes sign the SHA-256 of the file.
+        (PayloadKind::Iso20022, Algorithm::Ecdsa(Curve::P256 | Curve::Secp256k1) | Algorithm::Rsa(..)) => {
+            iso20022::decode(edition, Scheme::EcdsaSecp256k1, content)
+        }
         // Not for lists: there, 64 bytes are a digest and a Merkle root.
-        (PayloadKind::RawDigest, _) if exact_scheme == ExactHsmScheme::Rsa3072Pkcs1 => {
-            raw::decode_single(content, pkcs1_digest)
+        (PayloadKind::RawDigest, Algorithm::Rsa(_, Padding::Pkcs1)) => {
+            raw::decode_single(content, |digest| pkcs1_digest(scheme, digest))
         }
         (PayloadKind::RawDigest, _) => raw::decode_single(content, |digest| raw_digest(scheme, digest)),
         (PayloadKind::Wallet(_), _) => Err(ChainError::NeedsWallet),
-        (PayloadKind::Bip137Message, HsmScheme::EcdsaSecp256k1) => {
+        (PayloadKind::Bip137Message, Algorithm::Ecdsa(Curve::Secp256k1)) => {
             crate::bitcoin::bip137::decode(edition, chain, content)
         }
         (PayloadKind::Bip137Message, _) => Err(ChainError::Bip137Scheme),
-        (PayloadKind::Jwt, _) => crate::jwt::decode(edition, exact_scheme.jose_algorithm(), chain, content),
+        (PayloadKind::Jwt, _) => crate::jwt::decode(edition, scheme.jose_algorithm(), chain, content),
         (PayloadKind::Trial, _) => Err(ChainError::TrialNeedsThreshold),
         (PayloadKind::RawDigests, _) => {
             let decoded = raw::decode_list(edition, content, |digest| raw_digest(scheme, digest))?;
@@ -83,12 +85,12 @@ fn read(
     }
 }
 
-fn message(edition: Edition, scheme: HsmScheme, content: &[u8]) -> Result<Decoded, ChainError> {
+fn message(edition: Edition, scheme: ExactHsmScheme, content: &[u8]) -> Result<Decoded, ChainError> {
     if content.is_empty() {
         return Err(ChainError::Empty);
     }
     // Tron signs the plain SHA-256 of a transaction. A payment file cannot be one: XML does not allow the byte 0x02.
-    if edition >= Edition::Three && scheme == HsmScheme::EcdsaSecp256k1 && tron::may_be_transaction(content) {
+    if edition >= Edition::Three && scheme == ExactHsmScheme::EcdsaSecp256k1 && tron::may_be_transaction(content) {
         return Err(tron::BadTron::Disguised.into());
     }
     Ok(Decoded {
@@ -99,26 +101,26 @@ fn message(edition: Edition, scheme: HsmScheme, content: &[u8]) -> Result<Decode
 }
 
 /// Returns the signing input for these bytes: the bytes themselves, or their SHA-256.
-fn signing_input(scheme: HsmScheme, content: &[u8]) -> ToSign {
-    match scheme {
-        HsmScheme::Ed25519 => ToSign::Message(content.to_vec()),
-        HsmScheme::EcdsaP256 | HsmScheme::EcdsaSecp256k1 | HsmScheme::Rsa3072 => ToSign::Digest(Digest::of(content)),
+fn signing_input(scheme: ExactHsmScheme, content: &[u8]) -> ToSign {
+    match scheme.algorithm() {
+        Algorithm::Ed25519 => ToSign::Message(content.to_vec()),
+        Algorithm::Ecdsa(Curve::P256 | Curve::Secp256k1) | Algorithm::Rsa(..) => ToSign::Digest(Digest::of(content)),
     }
 }
 
-fn pkcs1_digest(content: &[u8]) -> Result<ToSign, ChainError> {
-    if !ExactHsmScheme::Rsa3072Pkcs1.signs_digest_of(content.len()) || content.iter().all(|byte| *byte == 0) {
+fn pkcs1_digest(scheme: ExactHsmScheme, content: &[u8]) -> Result<ToSign, ChainError> {
+    if !scheme.signs_digest_of(content.len()) || content.iter().all(|byte| *byte == 0) {
         return Err(ChainError::Pkcs1Digest);
     }
     Ok(Digest::from_slice(content).map_or_else(|| ToSign::LongDigest(content.to_vec()), ToSign::Digest))
 }
 
-fn raw_digest(scheme: HsmScheme, content: &[u8]) -> Result<ToSign, ChainError> {
+fn raw_digest(scheme: ExactHsmScheme, content: &[u8]) -> Result<ToSign, ChainError> {
     // Reject a zero digest. An ECDSA signature on it can be forged from the public key, and no known message hashes to
     // it.
     let digest = Digest::from_slice(content).filter(|d| d.0 != [0; 32]).ok_or(ChainError::RawDigest)?;
-    Ok(match scheme {
-        HsmScheme::Ed25519 => ToSign::Message(content.to_vec()),
-        HsmScheme::EcdsaP256 | HsmScheme::EcdsaSecp256k1 | HsmScheme::Rsa3072 => ToSign::Digest(digest),
+    Ok(match scheme.algorithm() {
+        Algorithm::Ed25519 => ToSign::Message(content.to_vec()),
+        Algorithm::Ecdsa(Curve::P256 | Curve::Secp256k1) | Algorithm::Rsa(..) => ToSign::Digest(digest),
     })
 }

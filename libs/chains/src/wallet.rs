@@ -5,10 +5,10 @@ use crate::chain::{Context, chain_for};
 use crate::excerpt::excerpt;
 use crate::{ChainError, Decoded, bitcoin, reserves, solana};
 use std::fmt::Write as _;
+use tally_domain::algorithm::{Algorithm, Curve};
 use tally_domain::facts::{AddressProof, Facts};
 use tally_domain::{
-    ChainFamily, DerivationPath, Digest, Edition, ExactNetwork, HsmScheme, Network, PublicKey, Scheme, WalletFormat,
-    WalletKind,
+    ChainFamily, DerivationPath, Digest, Edition, ExactNetwork, ExactPublicKey, PublicKey, Scheme, WalletFormat,
 };
 
 /// Highest address index that counts as the key's own. Funds sent far beyond the indices in use are lost unless the
@@ -31,11 +31,11 @@ pub struct Wallet {
 impl Wallet {
     /// Builds the wallet of an HSM key, which has no child keys. Returns `None` if neither Bitcoin nor Solana uses the
     /// key's scheme.
-    pub fn from_hsm_key(key: &PublicKey) -> Option<Self> {
-        let scheme = match key.scheme() {
-            HsmScheme::EcdsaSecp256k1 => Scheme::EcdsaSecp256k1,
-            HsmScheme::Ed25519 => Scheme::Ed25519,
-            HsmScheme::EcdsaP256 | HsmScheme::Rsa3072 => return None,
+    pub fn from_hsm_key(key: &ExactPublicKey) -> Option<Self> {
+        let scheme = match key.scheme().algorithm() {
+            Algorithm::Ecdsa(Curve::Secp256k1) => Scheme::EcdsaSecp256k1,
+            Algorithm::Ed25519 => Scheme::Ed25519,
+            Algorithm::Ecdsa(Curve::P256) | Algorithm::Rsa(..) => return None,
         };
         Some(Self {
             scheme,
@@ -46,8 +46,8 @@ impl Wallet {
     }
 
     /// The main network of the chain that has this scheme.
-    pub fn main_network(&self) -> Network {
-        if self.scheme == Scheme::Ed25519 { Network::Solana } else { Network::Bitcoin }
+    pub fn main_network(&self) -> ExactNetwork {
+        if self.scheme == Scheme::Ed25519 { ExactNetwork::Solana } else { ExactNetwork::Bitcoin }
     }
 
     /// The public key at a path from the root; for Taproot the internal key.
@@ -128,14 +128,6 @@ impl Wallet {
             Err(ChainError::Empty)
         } else {
             chain_for(family).decode_transaction(Context { edition, wallet: self, network, receiving_paths }, content)
-        }
-    }
-
-    /// The main network of the chain that such content is for.
-    pub fn main_network_for(kind: WalletKind) -> Network {
-        match kind {
-            WalletKind::Psbt | WalletKind::BitcoinMessage => Network::Bitcoin,
-            WalletKind::SolanaTransaction | WalletKind::SolanaMessage => Network::Solana,
         }
     }
 }

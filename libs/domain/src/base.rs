@@ -1,9 +1,11 @@
 //! Names, IDs and other plain values.
 
+pub mod algorithm;
 pub mod backoff;
 pub mod chain;
 pub mod coded_text;
 pub mod decimal;
+mod described;
 pub mod digest;
 pub mod edition;
 pub mod exact_scheme;

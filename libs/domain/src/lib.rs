@@ -19,8 +19,8 @@ mod request;
 mod signing;
 
 pub use base::{
-    backoff, chain, coded_text, decimal, digest, edition, freeze_name, ids, network, next_step, path, scheme, secret,
-    share, text, threshold, time,
+    algorithm, backoff, chain, coded_text, decimal, digest, edition, freeze_name, ids, network, next_step, path,
+    scheme, secret, share, text, threshold, time,
 };
 pub use cluster::{activation, boot, freeze, health, quorum, restored, roster};
 pub use crypto::{dsse, ed25519, jwk, spki};
@@ -50,7 +50,7 @@ pub use ids::{
     PartyIndex, ProcessorName, RecipientName, RequestId, RiskProviderName, RouteName, SinkName, Subject, Tenant,
     VerdictName,
 };
-pub use intent::{Action, ContentKind, ExactAction, Intent, KeySpec, PayloadKind, WalletKind};
+pub use intent::{Action, ActionKind, ContentKind, ExactAction, Intent, KeySpec, PayloadKind, WalletKind};
 pub use kek::{KekChange, KekEvent, KekNumber, KekSpec, KekState, KekVersion};
 pub use keys::hsm_key_spec::{BadHsmKeySpec, ExactHsmKeySpec};
 pub use limit::{BucketId, Charge};

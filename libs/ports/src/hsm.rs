@@ -14,12 +14,11 @@ pub use tally_domain::hsm_object::*;
 pub use vault::*;
 
 use super::Pending;
-use tally_domain::ExactHsmScheme;
 use tally_domain::digest::TaggedHash;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::ids::{Epoch, KeyName, RequestId};
 use tally_domain::secret::SecretBytes;
-use tally_domain::spki::PublicKey;
+use tally_domain::{ExactHsmScheme, ExactPublicKey};
 
 /// The `CKA_ID` of a sealing key: the HSM key that encrypts a node's share for one key and epoch. Destroying it
 /// crypto-shreds that share.
@@ -63,7 +62,7 @@ pub trait Hsm: VaultHsm + BackupHsm + Send + Sync {
 
     /// Creates a signing key that never leaves the HSM, or finds the one that an earlier attempt created under this ID.
     /// Returns the public key after a test signature.
-    fn create_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Pending<Result<PublicKey, HsmError>>;
+    fn create_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Pending<Result<ExactPublicKey, HsmError>>;
 
     /// Destroys both halves of a signing key. Succeeds if the key is not there. A standby never has a signing key.
     fn destroy_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Pending<Result<(), HsmError>>;

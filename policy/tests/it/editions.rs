@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use tally_chains::{
     EvmFees, EvmFields, decode_as, decode_hsm_as, erc20_transfer_input, evm_unsigned, parse_evm_address,
 };
-use tally_domain::{ClientId, Edition, HsmScheme, KeyName, PayloadKind, Scheme};
+use tally_domain::{ClientId, Edition, ExactHsmScheme, KeyName, PayloadKind, Scheme};
 use tally_policy::{Bundle, DecisionRequest, PolicyAction, approval_text, charges};
 use tally_policy_tools::EXAMPLE;
 
@@ -80,7 +80,7 @@ fn transcript(bundle: &Bundle) -> String {
     for (name, kind, content) in contents() {
         let chain = if matches!(kind, PayloadKind::EvmTransaction | PayloadKind::TypedData) { "eip155:1" } else { "" };
         let decoded = decode_as(bundle.edition(), kind, Scheme::EcdsaSecp256k1, chain, &content).unwrap();
-        let by_hsm = decode_hsm_as(bundle.edition(), kind, HsmScheme::EcdsaSecp256k1, chain, &content).unwrap();
+        let by_hsm = decode_hsm_as(bundle.edition(), kind, ExactHsmScheme::EcdsaSecp256k1, chain, &content).unwrap();
         assert_eq!(by_hsm.facts, decoded.facts, "{name}");
         let request = DecisionRequest {
             client: &client,

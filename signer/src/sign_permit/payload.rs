@@ -41,8 +41,7 @@ pub(crate) fn for_hsm_key(edition: Edition, intent: &Intent, record: &HsmKeyReco
         return Err(refusal(ChainError::TrialNeedsThreshold));
     }
     check_purpose(intent, kind, record.purpose)?;
-    let exact_key = record.exact_public_key().ok_or(Reason::KeyPurpose)?;
-    let public_key = exact_key.key();
+    let public_key = record.public_key().ok_or(Reason::KeyPurpose)?;
     if !intent.path.is_root() {
         return Err(refusal(ChainError::HsmPath));
     }
@@ -52,7 +51,8 @@ pub(crate) fn for_hsm_key(edition: Edition, intent: &Intent, record: &HsmKeyReco
         let other_scheme = || refusal(ChainError::WalletScheme { main: kind.spec().family.spec().main });
         return for_wallet(edition, kind, intent, &wallet.ok_or_else(other_scheme)?, &receiving_paths);
     }
-    let decoded = decode_hsm_as(edition, kind, exact_key.scheme(), &intent.chain, intent.payload()).map_err(refusal)?;
+    let decoded =
+        decode_hsm_as(edition, kind, public_key.scheme(), &intent.chain, intent.payload()).map_err(refusal)?;
     let decoded = decoded.with_signer_facts(edition, intent.payload(), || public_key.secp256k1_compressed());
     // A key without a wallet cannot sign transactions.
     let Some(wallet) = wallet else { return Ok(decoded) };

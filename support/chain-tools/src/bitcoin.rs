@@ -5,7 +5,7 @@ use bitcoin::bip32::Xpub;
 use tally_chains::bitcoin::{AddressType, library_network};
 use tally_chains::internals::{derive_xpub, root};
 use tally_chains::{ChainError, Wallet};
-use tally_domain::{DerivationPath, Network};
+use tally_domain::{DerivationPath, ExactNetwork};
 
 /// An account as exported to wallets. The key itself is the account unless a path selects a child. Below the account,
 /// `0/i` are receiving addresses and `1/i` are change.
@@ -15,7 +15,7 @@ pub struct Account {
     key: Xpub,
     path: DerivationPath,
     has_children: bool,
-    network: Network,
+    network: ExactNetwork,
 }
 
 impl Account {
@@ -23,7 +23,7 @@ impl Account {
     ///
     /// # Errors
     /// [`ChainError::PublicKey`].
-    pub fn new(wallet: &Wallet, network: Network) -> Result<Self, ChainError> {
+    pub fn new(wallet: &Wallet, network: ExactNetwork) -> Result<Self, ChainError> {
         let (root, key) = root(wallet).zip(derive_xpub(wallet, &wallet.account)).ok_or(ChainError::PublicKey)?;
         let key = Xpub { network: library_network(network).into(), ..key };
         Ok(Self { root, key, path: wallet.account.clone(), has_children: wallet.chain_code.is_some(), network })
@@ -48,7 +48,7 @@ impl Account {
             AddressType::P2pkh => [0x0488_b21e, 0x0435_87cf],
             AddressType::P2tr => return None,
         };
-        let version = if self.network == Network::Bitcoin { main } else { test };
+        let version = if self.network == ExactNetwork::Bitcoin { main } else { test };
         let bytes = [&version.to_be_bytes(), self.key.encode().get(4..)?].concat();
         self.has_children.then(|| base58::encode_check(&bytes))
     }
@@ -77,7 +77,7 @@ impl Account {
             AddressType::P2wpkh => 84,
             AddressType::P2tr => 86,
         };
-        let coin = u8::from(self.network != Network::Bitcoin);
+        let coin = u8::from(self.network != ExactNetwork::Bitcoin);
         self.format_descriptor(kind, &self.prefixed_with(&format!("/{purpose}h/{coin}h/0h")), "<0;1>")
     }
 

@@ -10,7 +10,7 @@ use bitcoinconsensus::{Utxo, VERIFY_ALL_PRE_TAPROOT, VERIFY_TAPROOT, verify_with
 use tally_chain_tools::bitcoin::Account;
 use tally_chains::Wallet;
 use tally_chains::bitcoin::{AddressType, address};
-use tally_domain::{DerivationPath, Network};
+use tally_domain::{DerivationPath, ExactNetwork};
 
 const COIN_SATOSHIS: u64 = 1_000_000;
 const FEE_PER_INPUT: u64 = 500;
@@ -35,11 +35,11 @@ fn transaction(input: Vec<TxIn>, output: Vec<TxOut>) -> Transaction {
 /// Divides `coins` new coins among the payees. Each coin is at a deposit address of its own, if the key has children.
 pub fn spend(wallet: &Wallet, coins: u32, payees: Vec<ScriptBuf>) -> Psbt {
     let kind = AddressType::default_for(wallet.scheme);
-    let fingerprint = Account::new(wallet, Network::Bitcoin).unwrap().fingerprint().parse().unwrap();
+    let fingerprint = Account::new(wallet, ExactNetwork::Bitcoin).unwrap().fingerprint().parse().unwrap();
     let coin = |index: u32| {
         let steps = if wallet.chain_code.is_some() { vec![0, index] } else { Vec::new() };
         let key = wallet.key_at(&DerivationPath::new(steps.clone()).unwrap()).unwrap();
-        let script_pubkey = script(&address(&key, kind, Network::Bitcoin).unwrap());
+        let script_pubkey = script(&address(&key, kind, ExactNetwork::Bitcoin).unwrap());
         let spent = TxOut { value: Amount::from_sat(COIN_SATOSHIS), script_pubkey };
         let source = TxIn { script_sig: rand::random::<[u8; 16]>().to_vec().into(), ..TxIn::default() };
         let previous = transaction(vec![source], vec![spent.clone()]);

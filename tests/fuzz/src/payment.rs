@@ -5,7 +5,7 @@ use tally_chains::iso20022::payment;
 use tally_chains::{ChainError, ToSign, decode, decode_hsm};
 use tally_domain::facts::{Amount, Facts};
 use tally_domain::intent::ENVELOPE_MAX_BYTES;
-use tally_domain::{Digest, HsmScheme, PayloadKind, Scheme};
+use tally_domain::{Digest, ExactHsmScheme, PayloadKind, Scheme};
 
 pub const DICTIONARY: &[&str] = &[
     "<CdtTrfTxInf>",
@@ -59,7 +59,7 @@ pub fn file(content: &[u8]) -> Verdict {
     assert_eq!(ed25519.map(|decoded| (decoded.facts, decoded.jobs.first().to_sign.clone())), expected);
     for decoded in [
         decode(PayloadKind::Iso20022, Scheme::EcdsaSecp256k1, "", content).unwrap(),
-        decode_hsm(PayloadKind::Iso20022, HsmScheme::EcdsaP256, "", content).unwrap(),
+        decode_hsm(PayloadKind::Iso20022, ExactHsmScheme::EcdsaP256, "", content).unwrap(),
     ] {
         let to_sign = ToSign::Digest(Digest::of(content));
         assert_eq!((decoded.facts, decoded.jobs.first().to_sign.clone()), (Facts::Payment(facts.clone()), to_sign));

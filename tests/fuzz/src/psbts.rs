@@ -9,7 +9,7 @@ use bitcoin::{Address, Amount, OutPoint, Psbt, ScriptBuf, Transaction, TxIn, TxO
 use tally_chains::bitcoin::{AddressType, address};
 use tally_chains::{ChainError, Decoded, Wallet, assemble};
 use tally_domain::facts::{Facts, Payout, SpendFacts, SpendTerms};
-use tally_domain::{DerivationPath, Digest, Edition, Network, Scheme, WalletKind};
+use tally_domain::{DerivationPath, Digest, Edition, ExactNetwork, Scheme, WalletKind};
 
 /// The generator of secp256k1.
 const KEY: &str = "0279be667ef9dcbbac55a06295ce870b07029bfcdb2dce28d959f2815b16f81798";
@@ -27,7 +27,7 @@ fn path(steps: [u32; 2]) -> DerivationPath {
 }
 
 fn decode(wallet: &Wallet, edition: Edition, content: &[u8], to: &[DerivationPath]) -> Result<Decoded, ChainError> {
-    wallet.decode_with_receivers(edition, WalletKind::Psbt.into(), Network::Bitcoin.chain(), content, to)
+    wallet.decode_with_receivers(edition, WalletKind::Psbt.into(), ExactNetwork::Bitcoin.chain(), content, to)
 }
 
 fn outputs(facts: &SpendFacts) -> impl Iterator<Item = &Payout> {
@@ -85,7 +85,7 @@ fn check_paths(wallet: &Wallet, facts: &SpendFacts) {
     assert!(facts.retained.iter().all(|one| one.paths.to.is_some()));
     for (to, path) in outputs(facts).filter_map(|one| Some((&one.to, one.paths.to.as_ref()?))) {
         let key = wallet.key_at(path).unwrap();
-        let is_at = |kind: &AddressType| address(&key, *kind, Network::Bitcoin).unwrap() == *to;
+        let is_at = |kind: &AddressType| address(&key, *kind, ExactNetwork::Bitcoin).unwrap() == *to;
         assert!(AddressType::for_scheme(wallet.scheme).iter().any(is_at), "{path} does not derive {to}");
     }
 }
@@ -94,7 +94,7 @@ fn check_paths(wallet: &Wallet, facts: &SpendFacts) {
 fn own(kind: AddressType, steps: [u32; 2]) -> (ScriptBuf, Output) {
     let key = wallet(Scheme::Taproot).key_at(&path(steps)).unwrap();
     let script = |kind| {
-        let address: Address<_> = address(&key, kind, Network::Bitcoin).unwrap().parse().unwrap();
+        let address: Address<_> = address(&key, kind, ExactNetwork::Bitcoin).unwrap().parse().unwrap();
         address.assume_checked().script_pubkey()
     };
     let origin = (Fingerprint::default(), steps.map(ChildNumber::from).to_vec().into());

@@ -9,7 +9,7 @@ use tally_chains::bitcoin::{AddressType, address, bip137};
 use tally_chains::reserves::{Chain, Challenge};
 use tally_chains::{Wallet, decode, evm_address, solana};
 use tally_domain::dsse::SigningKey;
-use tally_domain::{DerivationPath, Digest, Edition, Network, PayloadKind, Scheme, WalletKind};
+use tally_domain::{DerivationPath, Digest, Edition, ExactNetwork, PayloadKind, Scheme, WalletFormat};
 
 static FILES: LazyLock<Vec<ProofFile>> = LazyLock::new(|| {
     let secp = Secp256k1::new();
@@ -19,11 +19,11 @@ static FILES: LazyLock<Vec<ProofFile>> = LazyLock::new(|| {
     let edwards = hex::decode(ed25519.verifying_key().to_string().strip_prefix("ed25519:").unwrap()).unwrap();
     let ecdsa =
         |digest: Digest| secp.sign_ecdsa(&Message::from_digest(digest.0), &pair.secret_key()).serialize_compact();
-    let to_sign = |scheme, key: &[u8], kind, content: &[u8]| {
+    let to_sign = |scheme, key: &[u8], kind: WalletFormat, content: &[u8]| {
         let wallet = Wallet { scheme, public_key: key.into(), chain_code: None, account: DerivationPath::default() };
-        wallet.decode(Edition::Three, kind, Wallet::main_network_for(kind).chain(), content).unwrap().jobs
+        wallet.decode(Edition::Three, kind, kind.spec().family.spec().main.chain(), content).unwrap().jobs
     };
-    let on_bitcoin = |kind| address(&key, kind, Network::Bitcoin).unwrap();
+    let on_bitcoin = |kind| address(&key, kind, ExactNetwork::Bitcoin).unwrap();
     vec![
         signed("eip155:1", &evm_address(&key).unwrap(), |content, id| {
             let decoded = decode(PayloadKind::TypedData, Scheme::EcdsaSecp256k1, "eip155:1", content).unwrap();
@@ -33,14 +33,15 @@ static FILES: LazyLock<Vec<ProofFile>> = LazyLock::new(|| {
             [&[39 + id], &ecdsa(bip137::digest(content))[..]].concat()
         }),
         signed("bitcoin", &on_bitcoin(AddressType::P2tr), |content, _| {
-            let digest = to_sign(Scheme::Taproot, &key, WalletKind::BitcoinMessage, content).digest();
+            let digest = to_sign(Scheme::Taproot, &key, WalletFormat::BitcoinMessage, content).digest();
             let output_key = pair.tap_tweak(&secp, None).into();
             [&[1, 64], &secp.sign_schnorr_no_aux_rand(&Message::from_digest(digest.0), &output_key).serialize()[..]]
                 .concat()
         }),
         signed("solana", &solana::address(&edwards), |content, _| {
-            ed25519
-                .sign(to_sign(Scheme::Ed25519, &edwards, WalletKind::SolanaMessage, content).first().to_sign.message())
+            ed25519.sign(
+                to_sign(Scheme::Ed25519, &edwards, WalletFormat::SolanaMessage, content).first().to_sign.message(),
+            )
         }),
     ]
 });

@@ -7,7 +7,7 @@ use tally_chain_tools::tron::Unsigned;
 use tally_chains::tron::format_address;
 use tally_chains::{Wallet, decode_hsm};
 use tally_domain::facts::{AssetRef, Facts, Payout};
-use tally_domain::{DerivationPath, Digest, Edition, ExactNetwork, HsmScheme, PayloadKind, Scheme, WalletFormat};
+use tally_domain::{DerivationPath, Digest, Edition, ExactHsmScheme, ExactNetwork, PayloadKind, Scheme, WalletFormat};
 
 pub const DICTIONARY: &[&str] = &[
     "\"raw_data\"",
@@ -78,7 +78,7 @@ pub fn transaction(content: &[u8]) -> Verdict {
     let read = WALLET.decode(Edition::Three, WalletFormat::TronTransaction, ExactNetwork::Tron.chain(), content);
     let Ok(decoded) = read else { return Verdict::refused(&read) };
     assert_eq!(decoded.jobs.first().to_sign.digest(), Digest::of(content));
-    assert!(decode_hsm(PayloadKind::Message, HsmScheme::EcdsaSecp256k1, "", content).is_err());
+    assert!(decode_hsm(PayloadKind::Message, ExactHsmScheme::EcdsaSecp256k1, "", content).is_err());
     assert_eq!(Unsigned::read(content).unwrap().raw_data(), content);
     let raw = Fields::of(content);
     match decoded.facts {

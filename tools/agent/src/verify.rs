@@ -4,7 +4,7 @@ use crate::keys::child_key;
 use crate::problem::Problem;
 use tally_cli_support::crosscheck;
 use tally_client::{KeyBacking, KeyDetails, KeyInfo, Signed};
-use tally_domain::{DerivationPath, HsmScheme, Intent, KeyName, Scheme, WalletFormat, WrappedKey};
+use tally_domain::{DerivationPath, Intent, KeyName, Scheme, WalletFormat, WrappedKey};
 
 /// The signed bytes of a Taproot input are its digest, followed by the Merkle root of its scripts if it has any.
 const DIGEST_BYTES: usize = 32;
@@ -13,7 +13,7 @@ const DIGEST_BYTES: usize = 32;
 pub(crate) fn signature(key: &KeyDetails, intent: &Intent, signed: &Signed) -> Result<(), Problem> {
     signer_and_content(&key.key, intent, signed)?;
     // The response does not name an RSA key's padding, so that check accepts both.
-    match key.hsm_public_key().filter(|key| key.key().scheme() == HsmScheme::Rsa3072) {
+    match key.hsm_public_key().filter(|key| key.scheme().algorithm().padding().is_some()) {
         Some(rsa) if rsa.verify(&signed.signed_bytes, &signed.signature).is_err() => {
             Err(Problem::wrong_answer("the signature does not have the key's padding"))
         }

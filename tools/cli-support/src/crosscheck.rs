@@ -19,10 +19,9 @@ use secp256k1::{Message, SECP256K1, Scalar, XOnlyPublicKey, schnorr};
 use sha2::{Digest as _, Sha256};
 use tally_chains::{Assembled, Decoded, ProducedSignature, ToSign, assemble, decode, decode_hsm, evm_address};
 use tally_client::{ListedSignature, Signed};
+use tally_domain::algorithm::{Algorithm, Curve, Padding, RsaSize};
 use tally_domain::spki::Parts;
-use tally_domain::{
-    ChainFamily, Digest, ExactHsmScheme, ExactPublicKey, Intent, PayloadKind, PublicKey, Scheme, WalletFormat,
-};
+use tally_domain::{ChainFamily, Digest, ExactPublicKey, Intent, PayloadKind, Scheme, WalletFormat};
 
 /// The length of a compressed secp256k1 point. An Ed25519 public key has 32 bytes.
 const SECP256K1_KEY_BYTES: usize = 33;
@@ -41,16 +40,16 @@ pub fn verify(intent: &Intent, signed: &Signed) -> anyhow::Result<Verification> 
     }
     let decode_threshold = |scheme| decode(kind, scheme, &intent.chain, intent.payload());
     let secp256k1_key = if signed.home.is_some() {
-        let key =
-            PublicKey::from_spki(&signed.public_key).context("cannot parse the public key in the node's answer")?;
+        let unreadable = "cannot parse the public key in the node's answer";
+        let candidates = ExactPublicKey::candidates_from_spki(&signed.public_key).context(unreadable)?;
+        let (key, other_paddings) = candidates.split_first().context(unreadable)?;
         let verify_as = |key: &ExactPublicKey| {
             let decoded = decode_hsm(kind, key.scheme(), &intent.chain, intent.payload())?;
             verify_each(intent, decoded, signed, |to_sign, entry| verify_hsm_signature(key, to_sign, entry))
         };
         // The response does not name the padding of an RSA key.
-        let pkcs1 = ExactPublicKey::new(key.clone(), ExactHsmScheme::Rsa3072Pkcs1);
-        if !pkcs1.is_ok_and(|key| verify_as(&key).is_ok()) {
-            verify_as(&key.clone().into())?;
+        if !other_paddings.iter().any(|key| verify_as(key).is_ok()) {
+            verify_as(key)?;
         }
         key.secp256k1_compressed()
     } else if signed.public_key.len() == SECP256K1_KEY_BYTES {
@@ -178,31 +177,31 @@ fn is_for_evm(kind: PayloadKind) -> bool {
 
 /// Verifies a signature made by an HSM key.
 fn verify_hsm_signature(key: &ExactPublicKey, to_sign: &ToSign, entry: &ListedSignature) -> anyhow::Result<()> {
-    let scheme = key.scheme();
-    let key = key.key();
     ensure!(entry.public_key == key.to_spki(), "the node's answer names two different HSM keys");
-    if let Some(compressed) = key.secp256k1_compressed() {
-        return verify_ecdsa(&compressed, to_sign, entry);
-    }
-    match (to_sign, key.parts()) {
-        (ToSign::Digest(digest), Parts::Point { x, y }) => verify_with_aws_lc(
+    match (key.scheme().algorithm(), to_sign, key.parts()) {
+        (Algorithm::Ecdsa(Curve::Secp256k1), ..) => {
+            verify_ecdsa(&key.secp256k1_compressed().unwrap_or_default(), to_sign, entry)
+        }
+        (Algorithm::Ecdsa(Curve::P256), ToSign::Digest(digest), Parts::Point { x, y }) => verify_with_aws_lc(
             &ECDSA_P256_SHA256_FIXED,
             &[&[4], &x[..], &y].concat(),
             (&SHA256, &digest.0),
             &entry.signature,
         ),
-        (ToSign::Digest(_) | ToSign::LongDigest(_), Parts::Rsa { .. }) => {
+        (Algorithm::Rsa(RsaSize::Bits3072, padding), ToSign::Digest(_) | ToSign::LongDigest(_), _) => {
             let key = entry.public_key.get(RSA_KEY_OFFSET..).context("the RSA key is too short")?;
-            let (algorithm, hash) = match (scheme, to_sign.message().len()) {
-                (ExactHsmScheme::Rsa3072Pkcs1, 64) => (&RSA_PKCS1_2048_8192_SHA512, &SHA512),
-                (ExactHsmScheme::Rsa3072Pkcs1, 48) => (&RSA_PKCS1_2048_8192_SHA384, &SHA384),
-                (ExactHsmScheme::Rsa3072Pkcs1, _) => (&RSA_PKCS1_2048_8192_SHA256, &SHA256),
-                _ => (&RSA_PSS_2048_8192_SHA256, &SHA256),
+            let (algorithm, hash) = match (padding, to_sign.message().len()) {
+                (Padding::Pkcs1, 64) => (&RSA_PKCS1_2048_8192_SHA512, &SHA512),
+                (Padding::Pkcs1, 48) => (&RSA_PKCS1_2048_8192_SHA384, &SHA384),
+                (Padding::Pkcs1, _) => (&RSA_PKCS1_2048_8192_SHA256, &SHA256),
+                (Padding::Pss, _) => (&RSA_PSS_2048_8192_SHA256, &SHA256),
             };
             verify_with_aws_lc(algorithm, key, (hash, to_sign.message()), &entry.signature)
         }
-        (ToSign::Message(message), Parts::Ed25519(key)) => ed25519(&key, message, &entry.signature),
-        _ => bail!("the key's scheme cannot sign this type of content"),
+        (Algorithm::Ed25519, ToSign::Message(message), Parts::Ed25519(key)) => ed25519(&key, message, &entry.signature),
+        (Algorithm::Ecdsa(Curve::P256) | Algorithm::Rsa(RsaSize::Bits3072, _) | Algorithm::Ed25519, ..) => {
+            bail!("the key's scheme cannot sign this type of content")
+        }
     }
 }
 

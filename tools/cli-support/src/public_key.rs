@@ -28,7 +28,7 @@ pub fn wallet(key: &KeyInfo, account: &DerivationPath) -> anyhow::Result<Wallet>
         }
         KeyBacking::Threshold { scheme, chain_code, .. } => (*scheme, key.public_key.clone(), *chain_code),
         KeyBacking::Hsm { public_key, .. } if account.is_root() => {
-            return Ok(Wallet::from_hsm_key(public_key).ok_or_else(no_chain)?);
+            return Ok(Wallet::from_hsm_key(&public_key.clone().into()).ok_or_else(no_chain)?);
         }
         KeyBacking::Hsm { .. } => return Err(UsageError(ONE_ADDRESS.into()).into()),
         KeyBacking::Kek { .. } => return Err(no_chain().into()),
@@ -38,7 +38,7 @@ pub fn wallet(key: &KeyInfo, account: &DerivationPath) -> anyhow::Result<Wallet>
 
 /// Builds a JSON Web Key. `alg` is set only if the key signs messages as that algorithm specifies.
 pub fn jwk(key: &KeyInfo, public: &ExactPublicKey) -> Value {
-    let mut members = public.key().jwk_members();
+    let mut members = public.jwk_members();
     members.insert("kid", key.name.to_string());
     // Threshold ECDSA adds the EIP-191 prefix to messages, which matches no JOSE algorithm.
     let prefixed = key.backing.kind() == Backing::Threshold && public.scheme() == ExactHsmScheme::EcdsaSecp256k1;

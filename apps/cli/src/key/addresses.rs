@@ -12,7 +12,6 @@ use tally_chains::{INDEX_MAX, evm_address, solana, tron};
 use tally_cli_support::input;
 use tally_cli_support::output::{CommandOutput, Printer, UsageError, field};
 use tally_cli_support::public_key::{ONE_ADDRESS, wallet};
-use tally_cli_support::wallet::sdk_network;
 use tally_client::{Client, KeyInfo};
 use tally_domain::key::end::RetirementState;
 use tally_domain::{ChainFamily, DerivationPath, ExactNetwork, KeyName, Network, Purpose, Scheme};
@@ -255,7 +254,7 @@ impl Addresses {
         let account = &self.account.path;
         let wallet = wallet(&key, account)?;
         ensure!(wallet.chain_code.is_some(), UsageError(ONE_ADDRESS.into()));
-        let key_network = key.network.as_deref().map_or(Some(wallet.main_network().into()), ExactNetwork::of_chain);
+        let key_network = key.network.as_deref().map_or(Some(wallet.main_network()), ExactNetwork::of_chain);
         let address_format =
             AddressFormat::select(&key, wallet.scheme, self.chain.map_or(key_network, Chain::network), &self.kind)?;
         let mut lines = Vec::new();
@@ -281,7 +280,7 @@ impl AccountArgs {
         client: &Client,
         kind: &AddressTypeArg,
         out: Printer,
-    ) -> anyhow::Result<(Account, Network, AddressType)> {
+    ) -> anyhow::Result<(Account, ExactNetwork, AddressType)> {
         let key = client.key(&self.name).await?;
         let wallet = wallet(&key, &self.path)?;
         let AddressFormat::Bitcoin(network, kind) =
@@ -298,7 +297,6 @@ impl AccountArgs {
             .into());
         }
         warn(&key, AddressFormat::Bitcoin(network, kind), out);
-        let network = sdk_network(network);
         Ok((Account::new(&wallet, network)?, network, kind))
     }
 

@@ -11,6 +11,7 @@ use tally_cli_support::crosscheck;
 use tally_cli_support::input;
 use tally_cli_support::output::{CommandOutput, UsageError};
 use tally_client::{Client, ClientError, KeyBacking, KeyDetails, RequestParams};
+use tally_domain::algorithm::{Algorithm, Curve, Padding};
 use tally_domain::{Digest, ExactHsmScheme, ExactPublicKey, ExactPurpose, KeyName, Purpose, RequestId};
 use x509_cert::attr::Attributes;
 use x509_cert::der::asn1::{Any, BitString, ObjectIdentifier, Uint};
@@ -68,7 +69,7 @@ impl Csr {
         let public = signing_key(&details)?;
         let info = CertReqInfo {
             version: Version::V1,
-            public_key: SubjectPublicKeyInfoOwned::from_der(&public.key().to_spki())?,
+            public_key: SubjectPublicKeyInfoOwned::from_der(&public.to_spki())?,
             attributes: attributes(self.san, &subject)?,
             subject,
         };
@@ -132,12 +133,11 @@ fn explain_binary(mut error: ClientError) -> ClientError {
 
 /// Assembles the certificate signing request from its content and the key's signature.
 fn request(info: CertReqInfo, scheme: ExactHsmScheme, signature: &[u8]) -> anyhow::Result<CertReq> {
-    let (oid, parameters, signature) = match scheme {
-        ExactHsmScheme::EcdsaP256 | ExactHsmScheme::EcdsaSecp256k1 => (ECDSA_SHA256, None, ecdsa_der(signature)?),
-        ExactHsmScheme::Ed25519 => (ED25519, None, signature.to_vec()),
-        ExactHsmScheme::Rsa3072 => (RSA_PSS, Some(Any::from_der(&PSS_PARAMS)?), signature.to_vec()),
-        ExactHsmScheme::Rsa3072Pkcs1 => (RSA_PKCS1_SHA256, Some(Any::null()), signature.to_vec()),
-        _ => anyhow::bail!("the scheme {scheme} has no signature algorithm for certificates"),
+    let (oid, parameters, signature) = match scheme.algorithm() {
+        Algorithm::Ecdsa(Curve::P256 | Curve::Secp256k1) => (ECDSA_SHA256, None, ecdsa_der(signature)?),
+        Algorithm::Ed25519 => (ED25519, None, signature.to_vec()),
+        Algorithm::Rsa(_, Padding::Pss) => (RSA_PSS, Some(Any::from_der(&PSS_PARAMS)?), signature.to_vec()),
+        Algorithm::Rsa(_, Padding::Pkcs1) => (RSA_PKCS1_SHA256, Some(Any::null()), signature.to_vec()),
     };
     let algorithm = AlgorithmIdentifier { oid, parameters };
     Ok(CertReq { info, algorithm, signature: BitString::from_bytes(&signature)? })

@@ -69,10 +69,10 @@ pub(super) fn unknown_scheme(details: &KeyDetails) -> UsageError {
 }
 
 fn pem(keys: &[(KeyDetails, ExactPublicKey)]) -> CommandOutput {
-    let text: String = keys.iter().map(|(_, public)| public.key().to_pem()).collect();
+    let text: String = keys.iter().map(|(_, public)| public.to_pem()).collect();
     let entry = |(details, public): &(KeyDetails, ExactPublicKey)| {
         let name = details.key.name.as_str();
-        let pem = public.key().to_pem();
+        let pem = public.to_pem();
         json!({ "name": name, "pem": pem })
     };
     let document = match keys {

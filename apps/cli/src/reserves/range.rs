@@ -61,7 +61,7 @@ impl Range {
         ensure!(wallet.chain_code.is_some() || self.count.is_none(), usage("has one address; omit --count".into()));
         let chain = match (self.network, key.network.as_deref().and_then(Chain::parse)) {
             (Some(chain), _) | (None, Some(chain)) => chain,
-            (None, None) if wallet.scheme != Scheme::EcdsaSecp256k1 => Chain::Wallet(wallet.main_network().into()),
+            (None, None) if wallet.scheme != Scheme::EcdsaSecp256k1 => Chain::Wallet(wallet.main_network()),
             (None, None) => bail!(usage("has no network; give --network, such as eip155:1 or bitcoin".into())),
         };
         let family = if let Chain::Wallet(network) = chain { Some(network.family()) } else { None };

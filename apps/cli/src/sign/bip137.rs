@@ -8,7 +8,7 @@ use tally_chains::bitcoin::{AddressType, address, bip137};
 use tally_cli_support::output::{CommandOutput, UsageError, field};
 use tally_cli_support::{crosscheck, input};
 use tally_client::{Bip137Address, Signed};
-use tally_domain::{Intent, Network, PayloadKind};
+use tally_domain::{ExactNetwork, Intent, PayloadKind};
 
 /// Parses `--type`.
 pub(super) fn address_type(text: &str) -> Result<AddressType, &'static str> {
@@ -30,7 +30,7 @@ pub fn encode(signed: &Signed, kind: AddressType) -> Option<[u8; 65]> {
 
 /// Formats the address and the signature as a wallet takes them, after verifying them as it would.
 pub(super) fn render(intent: &Intent, signed: &Signed, kind: AddressType) -> anyhow::Result<CommandOutput> {
-    let network = Network::of_chain(&intent.chain).context("the request does not name a network")?;
+    let network = ExactNetwork::of_chain(&intent.chain).context("the request does not name a network")?;
     let key = crosscheck::all_signatures(signed).first().map(|one| one.chain_public_key()).unwrap_or_default();
     let address = address(&key, kind, network)?;
     let signature = encode(signed, kind).context("the node's answer is not an ECDSA signature")?;

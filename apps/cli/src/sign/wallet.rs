@@ -14,7 +14,7 @@ use tally_cli_support::output::{UsageError, field};
 use tally_cli_support::wallet::{self, BLOCKHASH_LIFETIME_MS, sdk_network};
 use tally_client::{Client, RequestParams, RequestState, Signed};
 use tally_domain::solana::SolanaTransaction;
-use tally_domain::{DerivationPath, ExactNetwork, Intent, KeyName, Network, RequestId, WalletFormat, WalletKind};
+use tally_domain::{DerivationPath, ExactNetwork, Intent, KeyName, RequestId, WalletFormat, WalletKind};
 use tally_policy::Bundle;
 
 /// The options that supplement the input file of a transaction.
@@ -245,7 +245,7 @@ pub fn json_members(kind: WalletFormat, signed: &Signed) -> impl Iterator<Item =
 /// Returns the address whose control a signed message proves.
 pub(super) fn proven_address(intent: &Intent, signed: &Signed) -> anyhow::Result<Option<String>> {
     let Some(kind) = signed.format.filter(|kind| kind.is_message()) else { return Ok(None) };
-    let network = Network::of_chain(&intent.chain).context("the request does not name a network")?;
+    let network = ExactNetwork::of_chain(&intent.chain).context("the request does not name a network")?;
     let key = tally_cli_support::crosscheck::all_signatures(signed)
         .first()
         .map(|signature| signature.chain_public_key())

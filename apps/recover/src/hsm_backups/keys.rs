@@ -14,8 +14,9 @@ use aws_lc_rs::signature::{
 };
 use std::collections::BTreeMap;
 use tally_backup_format::hsm_backup::{KeyFile, Reader};
+use tally_domain::algorithm::{Algorithm, Curve, Padding};
 use tally_domain::token::{CardToken, DataKeyNumber, TokenDomain};
-use tally_domain::{Digest, ExactHsmScheme, ExactPublicKey, HsmScheme, Material, SecretBytes};
+use tally_domain::{Digest, ExactPublicKey, Material, SecretBytes};
 use tally_ports::store::hsm_backup::{CardImage, DomainImage};
 use tally_tokenization::DomainSpec;
 use tally_tokenization::bind::{data_key_aad, index_input, row_aad};
@@ -89,8 +90,8 @@ fn verify_cards(reader: &Reader<'_>, file: &KeyFile, domain: &DomainKeys) -> any
             let decrypts = domain
                 .decrypts(&card)
                 .with_context(|| format!("the record for card token {:?} fails verification", card.token))?;
-            rows = rows + 1;
-            decrypted = decrypted + u64::from(decrypts);
+            rows += 1;
+            decrypted += u64::from(decrypts);
         }
     }
     Ok(format!(
@@ -184,26 +185,27 @@ fn check_value(key: &SecretBytes) -> Option<Vec<u8>> {
 
 fn check_key_pair(pkcs8: &SecretBytes, public: &ExactPublicKey) -> Option<()> {
     let der = pkcs8.expose();
-    let scheme = public.scheme().category();
+    let scheme = public.scheme();
     let rng = aws_lc_rs::rand::SystemRandom::new();
     let ecdsa = |curve| {
         let signature = EcdsaKeyPair::from_pkcs8(curve, der).ok()?.sign(&rng, PROBE_MESSAGE).ok()?;
-        tally_domain::spki::low_s(scheme, signature.as_ref()).ok()
+        scheme.normalize(signature.as_ref()).ok()
     };
-    let signature = match scheme {
-        HsmScheme::EcdsaP256 => ecdsa(&ECDSA_P256_SHA256_FIXED_SIGNING)?,
-        HsmScheme::EcdsaSecp256k1 => ecdsa(&ECDSA_P256K1_SHA256_FIXED_SIGNING)?,
-        HsmScheme::Ed25519 => {
-            let signature = Ed25519KeyPair::from_pkcs8_maybe_unchecked(der).ok()?.sign(PROBE_MESSAGE);
-            return public.verify(PROBE_MESSAGE, signature.as_ref()).ok();
+    let signature = match scheme.algorithm() {
+        Algorithm::Ecdsa(Curve::P256) => ecdsa(&ECDSA_P256_SHA256_FIXED_SIGNING)?,
+        Algorithm::Ecdsa(Curve::Secp256k1) => ecdsa(&ECDSA_P256K1_SHA256_FIXED_SIGNING)?,
+        Algorithm::Ed25519 => {
+            Ed25519KeyPair::from_pkcs8_maybe_unchecked(der).ok()?.sign(PROBE_MESSAGE).as_ref().to_vec()
         }
-        HsmScheme::Rsa3072 => {
+        Algorithm::Rsa(_, padding) => {
             let key = RsaKeyPair::from_pkcs8(der).ok()?;
             let mut signature = vec![0; key.public_modulus_len()];
-            let padding =
-                if public.scheme() == ExactHsmScheme::Rsa3072Pkcs1 { &RSA_PKCS1_SHA256 } else { &RSA_PSS_SHA256 };
+            let padding = match padding {
+                Padding::Pss => &RSA_PSS_SHA256,
+                Padding::Pkcs1 => &RSA_PKCS1_SHA256,
+            };
             key.sign(padding, &rng, PROBE_MESSAGE, &mut signature).ok().map(|()| signature)?
         }
     };
-    public.verify(&Digest::of(PROBE_MESSAGE).0, &signature).ok()
+    public.verify_message(PROBE_MESSAGE, &signature).ok()
 }

@@ -20,6 +20,7 @@ mod target;
 mod token;
 mod wrap;
 
+use tally_domain::ExactHsmScheme;
 use tally_hsm_adapter::doctor::{DoctorParams, Finding, Report, Verdict};
 use tally_hsm_adapter::internals::{Fault, FaultClass};
 use target::HsmUnderTest;
@@ -75,11 +76,11 @@ const CHECKS: &[Check] = &[
     optional_check("AES-KWP number", "keys with published values", wrap::kwp),
     optional_check("HMAC-SHA-256", "secrets with published values", hash::hmac),
     required_check("identity", "key pairs", signing::identity),
-    optional_check("Ed25519", "a key pair", signing::ed25519),
-    optional_check("ECDSA P-256", "a key pair", signing::p256),
-    optional_check("ECDSA secp256k1", "a key pair", signing::secp256k1),
-    optional_check("RSA-PSS 3072", "a key pair", signing::rsa),
-    optional_check("RSA PKCS#1 3072", "a key pair", signing::rsa_pkcs1),
+    optional_check("Ed25519", "a key pair", |target| signing::scheme(target, ExactHsmScheme::Ed25519)),
+    optional_check("ECDSA P-256", "a key pair", |target| signing::scheme(target, ExactHsmScheme::EcdsaP256)),
+    optional_check("ECDSA secp256k1", "a key pair", |target| signing::scheme(target, ExactHsmScheme::EcdsaSecp256k1)),
+    optional_check("RSA-PSS 3072", "a key pair", |target| signing::scheme(target, ExactHsmScheme::Rsa3072)),
+    optional_check("RSA PKCS#1 3072", "a key pair", |target| signing::scheme(target, ExactHsmScheme::Rsa3072Pkcs1)),
     required_check("EXTRACTABLE", "an AES key", attributes::extractable),
     required_check("MODIFIABLE", "an AES key", attributes::modifiable),
     optional_check("mechanism kept", "an AES key", attributes::allowed_mechanisms),

@@ -5,7 +5,7 @@ use bitcoin::hashes::Hash as _;
 use bitcoin::key::TapTweak as _;
 use bitcoin::secp256k1::{PublicKey, Secp256k1, XOnlyPublicKey};
 use bitcoin::{Address, CompressedPublicKey, ScriptBuf, TapNodeHash};
-use tally_domain::{Digest, ExactNetwork, Network, Scheme};
+use tally_domain::{Digest, ExactNetwork, Scheme};
 
 /// The types of addresses that one key spends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,7 +73,7 @@ impl AddressType {
 ///
 /// # Errors
 /// [`ChainError::PublicKey`].
-pub fn address(public_key: &[u8], kind: AddressType, network: impl Into<ExactNetwork>) -> Result<String, ChainError> {
+pub fn address(public_key: &[u8], kind: AddressType, network: ExactNetwork) -> Result<String, ChainError> {
     let key = PublicKey::from_slice(public_key).map_err(|_| ChainError::PublicKey)?;
     let address = Address::from_script(&kind.script(&key), super::library_network(network));
     address.map(|address| address.to_string()).map_err(|_| ChainError::PublicKey)
@@ -83,7 +83,7 @@ pub fn address(public_key: &[u8], kind: AddressType, network: impl Into<ExactNet
 ///
 /// # Errors
 /// [`ChainError::PublicKey`].
-pub fn output_address(output_key: &[u8], network: Network) -> Result<String, ChainError> {
+pub fn output_address(output_key: &[u8], network: ExactNetwork) -> Result<String, ChainError> {
     let key = XOnlyPublicKey::from_slice(output_key).map_err(|_| ChainError::PublicKey)?;
     Ok(Address::p2tr_tweaked(key.dangerous_assume_tweaked(), super::library_network(network)).to_string())
 }

@@ -5,7 +5,7 @@ use bitcoin::hashes::Hash as _;
 use bitcoin::sign_message::signed_msg_hash;
 use tally_chains::bitcoin::bip137::{BadSignature, verify};
 use tally_chains::{ChainError, decode_as, decode_hsm};
-use tally_domain::{Edition, HsmScheme, Network, PayloadKind, Scheme};
+use tally_domain::{Edition, ExactHsmScheme, Network, PayloadKind, Scheme};
 
 const MESSAGE: &str = "This is an example of a signed message.";
 const P2PKH: &str = "1F3sAm6ZtwLAUnj7d38pGFxtP3RVEvtsbV";
@@ -52,7 +52,7 @@ fn only_ecdsa_keys_sign_and_their_digest_is_that_of_the_bitcoin_crate() {
     for message in [0, 1, 252, 253, 60_000].map(|length| "x".repeat(length)) {
         let decoded = decode_as(Edition::Three, kind, Scheme::EcdsaSecp256k1, chain, message.as_bytes()).unwrap();
         assert_eq!(decoded.jobs.digest().0, signed_msg_hash(&message).to_byte_array());
-        assert_eq!(decode_hsm(kind, HsmScheme::EcdsaSecp256k1, chain, message.as_bytes()), Ok(decoded));
+        assert_eq!(decode_hsm(kind, ExactHsmScheme::EcdsaSecp256k1, chain, message.as_bytes()), Ok(decoded));
     }
     let error = |edition, scheme, chain| decode_as(edition, kind, scheme, chain, b"x").unwrap_err();
     assert_eq!(error(Edition::Three, Scheme::Taproot, chain), ChainError::Bip137Scheme);

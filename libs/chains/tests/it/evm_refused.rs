@@ -3,7 +3,7 @@
 use crate::common::batches::{coins, payee, unsigned};
 use tally_chains::{ChainError, Eip1559, declared_chain, decode_as, decode_hsm_as, eip1559_unsigned};
 use tally_domain::PayloadKind::EvmTransaction;
-use tally_domain::{Edition, HsmScheme, Reason, Scheme};
+use tally_domain::{Edition, ExactHsmScheme, Reason, Scheme};
 
 #[test]
 fn gas_limit_above_the_cap_is_refused_from_edition_3_where_the_chain_has_it() {
@@ -20,7 +20,10 @@ fn gas_limit_above_the_cap_is_refused_from_edition_3_where_the_chain_has_it() {
         let chain = declared_chain(EvmTransaction, &content).unwrap();
         let expected = is_refused.then_some(ChainError::GasLimit { gas_limit, chain_id });
         assert_eq!(decode_as(edition, EvmTransaction, Scheme::EcdsaSecp256k1, &chain, &content).err(), expected);
-        assert_eq!(decode_hsm_as(edition, EvmTransaction, HsmScheme::EcdsaSecp256k1, &chain, &content).err(), expected);
+        assert_eq!(
+            decode_hsm_as(edition, EvmTransaction, ExactHsmScheme::EcdsaSecp256k1, &chain, &content).err(),
+            expected
+        );
     }
 }
 

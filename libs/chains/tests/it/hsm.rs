@@ -3,9 +3,10 @@
 use tally_chains::{ChainError, ToSign, decode, decode_hsm};
 use tally_domain::facts::{Facts, MessageFacts, RawFacts};
 use tally_domain::signatures::RawDigest;
-use tally_domain::{DerivationPath, Digest, ExactHsmScheme, HsmScheme, PayloadKind, Reason, Scheme};
+use tally_domain::{DerivationPath, Digest, ExactHsmScheme, PayloadKind, Reason, Scheme};
 
-const ALL: [HsmScheme; 4] = [HsmScheme::EcdsaP256, HsmScheme::EcdsaSecp256k1, HsmScheme::Ed25519, HsmScheme::Rsa3072];
+const ALL: [ExactHsmScheme; 4] =
+    [ExactHsmScheme::EcdsaP256, ExactHsmScheme::EcdsaSecp256k1, ExactHsmScheme::Ed25519, ExactHsmScheme::Rsa3072];
 
 /// SHA-256 of "abc" (FIPS 180-4).
 const ABC: &str = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
@@ -16,7 +17,7 @@ fn messages_are_hashed_without_a_prefix_or_signed_directly_with_ed25519() {
         let d = decode_hsm(PayloadKind::Message, scheme, "", b"abc").unwrap();
         assert_eq!(d.facts, Facts::Message(MessageFacts { bytes: 3, text: true, on_behalf: None }));
         match scheme {
-            HsmScheme::Ed25519 => assert_eq!(d.jobs.first().to_sign, ToSign::Message(b"abc".to_vec())),
+            ExactHsmScheme::Ed25519 => assert_eq!(d.jobs.first().to_sign, ToSign::Message(b"abc".to_vec())),
             _ => assert_eq!(
                 d.jobs.first().to_sign,
                 ToSign::Digest(Digest::from_slice(&hex::decode(ABC).unwrap()).unwrap())
@@ -53,7 +54,7 @@ fn a_raw_digest_is_thirty_two_bytes_and_not_zero() {
         let d = decode_hsm(PayloadKind::RawDigest, scheme, "", &[7; 32]).unwrap();
         assert_eq!(d.facts, Facts::Raw(RawFacts { bytes: 32 }));
         match scheme {
-            HsmScheme::Ed25519 => assert_eq!(d.jobs.first().to_sign, ToSign::Message(vec![7; 32])),
+            ExactHsmScheme::Ed25519 => assert_eq!(d.jobs.first().to_sign, ToSign::Message(vec![7; 32])),
             _ => assert_eq!(d.jobs.first().to_sign, ToSign::Digest(Digest([7; 32]))),
         }
         for bad in [&[][..], &[7; 31], &[7; 33], &[0; 32]] {
@@ -81,10 +82,10 @@ fn transaction_decodes_the_same_for_hsm_and_threshold_keys() {
         input: vec![],
     });
     let kind = PayloadKind::EvmTransaction;
-    let by_hsm = decode_hsm(kind, HsmScheme::EcdsaSecp256k1, "eip155:1", &tx).unwrap();
+    let by_hsm = decode_hsm(kind, ExactHsmScheme::EcdsaSecp256k1, "eip155:1", &tx).unwrap();
     assert_eq!(by_hsm, decode(kind, Scheme::EcdsaSecp256k1, "eip155:1", &tx).unwrap());
-    for scheme in [HsmScheme::EcdsaP256, HsmScheme::Ed25519, HsmScheme::Rsa3072] {
+    for scheme in [ExactHsmScheme::EcdsaP256, ExactHsmScheme::Ed25519, ExactHsmScheme::Rsa3072] {
         let e = decode_hsm(kind, scheme, "eip155:1", &tx).unwrap_err();
-        assert_eq!((e.reason(), e), (Reason::KeyScheme, ChainError::HsmKeyScheme { scheme }));
+        assert_eq!((e.reason(), e), (Reason::KeyScheme, ChainError::HsmKeyScheme { scheme: scheme.category() }));
     }
 }

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use tally_chains::{ChainError, NotReadable, ToSign, decode, decode_as, decode_hsm, decode_hsm_as, not_readable};
 use tally_domain::facts::{Facts, MessageFacts};
-use tally_domain::{Digest, Edition, HsmScheme, PayloadKind, Reason, Scheme};
+use tally_domain::{Digest, Edition, ExactHsmScheme, PayloadKind, Reason, Scheme};
 
 /// The example of web3.js `accounts.hashMessage`, which other implementations test against too.
 #[test]
@@ -38,7 +38,7 @@ fn unreadable_messages_and_possible_digests_are_not_text() {
     for hidden in ["\0", "a\u{1b}[8m", "a\u{7f}", "a\u{85}", &"a".repeat(32), &"\u{e4}".repeat(16)] {
         assert!(!text(hidden.as_bytes()), "{hidden:?}");
     }
-    let by_hsm = decode_hsm(PayloadKind::Message, HsmScheme::EcdsaP256, "", &[b'a'; 32]).unwrap().facts;
+    let by_hsm = decode_hsm(PayloadKind::Message, ExactHsmScheme::EcdsaP256, "", &[b'a'; 32]).unwrap().facts;
     assert_eq!(by_hsm, Facts::Message(MessageFacts { bytes: 32, text: false, on_behalf: None }));
 }
 
@@ -116,7 +116,7 @@ fn no_ed25519_key_signs_a_transaction_of_solana_as_a_message() {
         for edition in [Edition::One, Edition::Two] {
             let by_shares = decode_as(edition, PayloadKind::Message, Scheme::Ed25519, "", &message).unwrap_err();
             assert_eq!((by_shares.reason(), &by_shares), (Reason::TxType, &ChainError::SolanaTransaction), "{nth}");
-            let by_hsm = decode_hsm_as(edition, PayloadKind::Message, HsmScheme::Ed25519, "", &message);
+            let by_hsm = decode_hsm_as(edition, PayloadKind::Message, ExactHsmScheme::Ed25519, "", &message);
             assert_eq!(by_hsm, Err(ChainError::SolanaTransaction), "{nth}");
         }
         // Solana's off-chain message format starts with a byte that no transaction starts with.
@@ -124,7 +124,7 @@ fn no_ed25519_key_signs_a_transaction_of_solana_as_a_message() {
         assert!(decode(PayloadKind::Message, Scheme::Ed25519, "", &off_chain).is_ok());
         // Once hashed or prefixed, the bytes are no longer a transaction.
         assert!(decode(PayloadKind::Message, Scheme::EcdsaSecp256k1, "", &message).is_ok());
-        assert!(decode_hsm(PayloadKind::Message, HsmScheme::EcdsaP256, "", &message).is_ok());
+        assert!(decode_hsm(PayloadKind::Message, ExactHsmScheme::EcdsaP256, "", &message).is_ok());
         // With one byte more or less, validators would not accept it as a transaction.
         assert!(decode(PayloadKind::Message, Scheme::Ed25519, "", &message[1..]).is_ok(), "{nth}");
         assert!(decode(PayloadKind::Message, Scheme::Ed25519, "", &[&message[..], b"\n"].concat()).is_ok(), "{nth}");

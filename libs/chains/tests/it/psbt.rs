@@ -186,7 +186,7 @@ fn hsm_key_has_a_single_address() {
     psbt.outputs[1].bip32_derivation.clear();
     assert_eq!(change_path(&owner.facts(&psbt)), "m");
     assert_valid(&psbt, &owner.sign(&psbt.serialize()).transaction);
-    let account = Account::new(&owner.wallet(), Network::Bitcoin).unwrap();
+    let account = Account::new(&owner.wallet(), Network::Bitcoin.into()).unwrap();
     assert!(account.xpub().is_none() && !account.descriptor(AddressType::P2wpkh, "0").contains('*'));
     let below = Owner { has_children: true, ..owner.clone() }.payment(&[AddressType::P2wpkh]);
     assert_says(&owner.refusal(&below), &["TX_NOT_OURS", "a key in an HSM has no child keys"]);

@@ -10,7 +10,7 @@ use tally_chains::reserves::{BadChallenge, Chain, Challenge, Format};
 use tally_chains::{Decoded, Wallet, decode_as, evm_address, solana};
 use tally_domain::dsse::SigningKey;
 use tally_domain::facts::Facts;
-use tally_domain::{DerivationPath, Edition, Network, PayloadKind, Scheme, WalletKind};
+use tally_domain::{DerivationPath, Edition, ExactNetwork, PayloadKind, Scheme, WalletKind};
 
 const TEXT: &str = "Audit 2026-Q4, nonce 8f3a";
 
@@ -32,7 +32,7 @@ fn holders() -> Vec<Holder> {
     let chain = |name| Chain::parse(name).unwrap();
     let key = pair().public_key().serialize().to_vec();
     let on_bitcoin = |scheme, kind, header| {
-        let address = address(&key, kind, Network::Bitcoin).unwrap();
+        let address = address(&key, kind, ExactNetwork::Bitcoin).unwrap();
         Holder { chain: chain("bitcoin"), scheme, key: key.clone(), address, header }
     };
     let ecdsa = Scheme::EcdsaSecp256k1;

@@ -5,7 +5,7 @@ use bitcoin::secp256k1::Message;
 use tally_chains::{ChainError, decode, decode_as, decode_hsm, trial};
 use tally_domain::dsse::SigningKey;
 use tally_domain::facts::Facts;
-use tally_domain::{Digest, Edition, HsmScheme, PayloadKind, Scheme};
+use tally_domain::{Digest, Edition, ExactHsmScheme, PayloadKind, Scheme};
 
 const RUN: Digest = Digest([0xab; 32]);
 
@@ -26,7 +26,7 @@ fn statement_is_fixed_and_is_no_other_content() {
     assert_eq!(decode(kind, scheme, "", &RUN.0[1..]), Err(ChainError::Trial));
     assert_eq!(decode(kind, scheme, "eip155:1", &RUN.0), Err(ChainError::Trial));
     assert_eq!(decode_as(Edition::Two, kind, scheme, "", &RUN.0), Err(ChainError::NeedsEditionThree));
-    assert_eq!(decode_hsm(kind, HsmScheme::Ed25519, "", &RUN.0), Err(ChainError::TrialNeedsThreshold));
+    assert_eq!(decode_hsm(kind, ExactHsmScheme::Ed25519, "", &RUN.0), Err(ChainError::TrialNeedsThreshold));
 }
 
 #[test]

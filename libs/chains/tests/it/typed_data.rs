@@ -7,7 +7,7 @@ use tally_chains::{ChainError, Decoded, ToSign, declared_chain, decode, decode_a
 use tally_domain::facts::{
     Allowance, AllowanceCap, Amount, AssetRef, Authorization, Facts, Movement, Paths, TypedDataFacts,
 };
-use tally_domain::{Edition, HsmScheme, PayloadKind, Reason, Scheme};
+use tally_domain::{Edition, ExactHsmScheme, PayloadKind, Reason, Scheme};
 
 const BOB: &str = "0x3c44cdddb6a900fa2b585dd299e03d12fa4293bc";
 const USDC: &str = "0xa0b86991c6218b36c1d19d4a2e9eb0ce3606eb48";
@@ -577,14 +577,14 @@ fn only_secp256k1_threshold_and_hsm_keys_sign_typed_data() {
     let e = decode(PayloadKind::TypedData, Scheme::Ed25519, "eip155:1", &content).unwrap_err();
     assert_eq!(e.reason(), Reason::KeyScheme);
     let by_hsm = |scheme, kind, content: &[u8], chain| decode_hsm(kind, scheme, chain, content);
-    let typed = by_hsm(HsmScheme::EcdsaSecp256k1, PayloadKind::TypedData, &content, "eip155:1").unwrap();
+    let typed = by_hsm(ExactHsmScheme::EcdsaSecp256k1, PayloadKind::TypedData, &content, "eip155:1").unwrap();
     assert_eq!(typed, read("eip155:1", &mail()).unwrap());
     let hello = decode(PayloadKind::PersonalMessage, Scheme::EcdsaSecp256k1, "", b"hello").unwrap();
-    assert_eq!(by_hsm(HsmScheme::EcdsaSecp256k1, PayloadKind::PersonalMessage, b"hello", "").unwrap(), hello);
+    assert_eq!(by_hsm(ExactHsmScheme::EcdsaSecp256k1, PayloadKind::PersonalMessage, b"hello", "").unwrap(), hello);
     // The published EIP-191 hash of "hello" (ethers' `hashMessage`).
     let expected = b256!("50b2c43fd39106bafbba0da34fc430e1f91e3c96ea2acee2bc34119f92b37750");
     assert!(matches!(hello.jobs.first().to_sign, ToSign::Digest(digest) if digest.0 == expected.0));
-    for scheme in [HsmScheme::Ed25519, HsmScheme::EcdsaP256, HsmScheme::Rsa3072] {
+    for scheme in [ExactHsmScheme::Ed25519, ExactHsmScheme::EcdsaP256, ExactHsmScheme::Rsa3072] {
         for (kind, chain) in [(PayloadKind::TypedData, "eip155:1"), (PayloadKind::PersonalMessage, "")] {
             assert_eq!(by_hsm(scheme, kind, &content, chain).unwrap_err().reason(), Reason::KeyScheme);
         }

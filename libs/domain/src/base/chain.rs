@@ -3,30 +3,10 @@
 //! The SDK's `Network` and `WalletKind` cannot get variants, so nodes use these types. EVM chains are not listed,
 //! because their transactions carry a chain ID. `docs/internals/adding-a-chain.md` has the steps for adding a family.
 
+use crate::base::described::described;
 use crate::base::edition::Edition;
 use crate::base::scheme::Scheme;
 use std::fmt;
-
-/// Declares an enum with one descriptor for each variant, so that `ALL` cannot omit one.
-macro_rules! described {
-    ($(#[$doc:meta])* $name:ident: $spec:ty { $($variant:ident => $row:expr,)+ }) => {
-        $(#[$doc])*
-        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        pub enum $name {
-            $(#[doc = stringify!($variant)] $variant,)+
-        }
-
-        impl $name {
-            /// Every variant, in the order of declaration.
-            pub const ALL: &'static [Self] = &[$(Self::$variant),+];
-
-            /// The variant's descriptor.
-            pub fn spec(self) -> $spec {
-                match self { $(Self::$variant => $row,)+ }
-            }
-        }
-    };
-}
 
 /// The properties of a [`ChainFamily`].
 #[derive(Debug, Clone, Copy)]

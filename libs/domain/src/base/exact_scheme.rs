@@ -1,62 +1,119 @@
 //! The exact scheme and purpose of a key in an HSM. [`HsmScheme`] and [`Purpose`] cannot get new variants, so each newer
 //! value has one of them as its category, which is what older clients see.
 
+use crate::base::algorithm::{Algorithm, Curve, Padding, RsaSize};
+use crate::base::described::described;
 use crate::base::edition::Edition;
 use crate::base::scheme::{HsmScheme, Purpose, UnknownWord};
 use std::fmt;
 
-/// The signature scheme of a key in an HSM, including the padding of an RSA key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-#[non_exhaustive]
-pub enum ExactHsmScheme {
-    /// [`HsmScheme::EcdsaP256`].
-    EcdsaP256,
-    /// [`HsmScheme::EcdsaSecp256k1`].
-    EcdsaSecp256k1,
-    /// [`HsmScheme::Ed25519`].
-    Ed25519,
-    /// [`HsmScheme::Rsa3072`], with PSS padding.
-    Rsa3072,
-    /// RSA of 3072 bits with exponent 65537 and RSASSA-PKCS1-v1_5 (RFC 8017). A message is hashed with SHA-256. A raw
-    /// digest may also be one of SHA-384 or SHA-512.
-    Rsa3072Pkcs1,
+/// The properties of an [`ExactHsmScheme`], which has a method for each.
+#[derive(Debug, Clone, Copy)]
+pub struct SchemeSpec {
+    name: &'static str,
+    number: u32,
+    since: Edition,
+    category: HsmScheme,
+    jose: &'static str,
+    algorithm: Algorithm,
 }
 
-/// The single purpose of a key in an HSM.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-#[non_exhaustive]
-pub enum ExactPurpose {
-    /// [`Purpose::Transaction`].
-    Transaction,
-    /// [`Purpose::Message`].
-    Message,
-    /// [`Purpose::Raw`].
-    Raw,
-    /// [`Purpose::Wrap`].
-    Wrap,
-    /// [`Purpose::Tokenize`].
-    Tokenize,
-    /// JSON Web Tokens, whose claims the rules see. The key signs no plain message, because that could be a token too.
-    Jwt,
+described! {
+    /// The signature scheme of a key in an HSM, including the padding of an RSA key.
+    #[derive(Hash)]
+    #[non_exhaustive]
+    ExactHsmScheme: SchemeSpec {
+        EcdsaP256 => SchemeSpec {
+            name: "ecdsa-p256",
+            number: 1,
+            since: Edition::One,
+            category: HsmScheme::EcdsaP256,
+            jose: "ES256",
+            algorithm: Algorithm::Ecdsa(Curve::P256),
+        },
+        EcdsaSecp256k1 => SchemeSpec {
+            name: "ecdsa-secp256k1",
+            number: 2,
+            since: Edition::One,
+            category: HsmScheme::EcdsaSecp256k1,
+            jose: "ES256K",
+            algorithm: Algorithm::Ecdsa(Curve::Secp256k1),
+        },
+        Ed25519 => SchemeSpec {
+            name: "ed25519",
+            number: 3,
+            since: Edition::One,
+            category: HsmScheme::Ed25519,
+            jose: "EdDSA",
+            algorithm: Algorithm::Ed25519,
+        },
+        /// The padding is PSS.
+        Rsa3072 => SchemeSpec {
+            name: "rsa-3072",
+            number: 4,
+            since: Edition::One,
+            category: HsmScheme::Rsa3072,
+            jose: "PS256",
+            algorithm: Algorithm::Rsa(RsaSize::Bits3072, Padding::Pss),
+        },
+        /// The padding is PKCS#1 v1.5. A message is hashed with SHA-256. A raw digest may also be one of SHA-384 or
+        /// SHA-512.
+        Rsa3072Pkcs1 => SchemeSpec {
+            name: "rsa-3072-pkcs1",
+            number: 5,
+            since: Edition::Three,
+            category: HsmScheme::Rsa3072,
+            jose: "RS256",
+            algorithm: Algorithm::Rsa(RsaSize::Bits3072, Padding::Pkcs1),
+        },
+    }
+}
+
+/// The properties of an [`ExactPurpose`], which has a method for each.
+#[derive(Debug, Clone, Copy)]
+pub struct PurposeSpec {
+    name: &'static str,
+    number: u32,
+    since: Edition,
+    category: Purpose,
+}
+
+described! {
+    /// The single purpose of a key in an HSM.
+    #[derive(Hash)]
+    #[non_exhaustive]
+    ExactPurpose: PurposeSpec {
+        /// See [`Purpose::Transaction`].
+        Transaction => PurposeSpec { name: "transaction", number: 1, since: Edition::One, category: Purpose::Transaction },
+        /// See [`Purpose::Message`].
+        Message => PurposeSpec { name: "message", number: 2, since: Edition::One, category: Purpose::Message },
+        /// See [`Purpose::Raw`].
+        Raw => PurposeSpec { name: "raw", number: 3, since: Edition::One, category: Purpose::Raw },
+        /// See [`Purpose::Wrap`].
+        Wrap => PurposeSpec { name: "wrap", number: 4, since: Edition::One, category: Purpose::Wrap },
+        /// See [`Purpose::Tokenize`].
+        Tokenize => PurposeSpec { name: "tokenize", number: 5, since: Edition::One, category: Purpose::Tokenize },
+        /// JSON Web Tokens, whose claims the rules see. The key signs no plain message, because that could be a token
+        /// too.
+        Jwt => PurposeSpec { name: "jwt", number: 6, since: Edition::Three, category: Purpose::Message },
+    }
 }
 
 impl ExactHsmScheme {
-    /// Every scheme.
-    pub const ALL: &[Self] = &[Self::EcdsaP256, Self::EcdsaSecp256k1, Self::Ed25519, Self::Rsa3072, Self::Rsa3072Pkcs1];
-
-    /// The scheme that has the same kind of public key.
+    /// The scheme that older clients see.
     pub fn category(self) -> HsmScheme {
-        match self {
-            Self::EcdsaP256 => HsmScheme::EcdsaP256,
-            Self::EcdsaSecp256k1 => HsmScheme::EcdsaSecp256k1,
-            Self::Ed25519 => HsmScheme::Ed25519,
-            Self::Rsa3072 | Self::Rsa3072Pkcs1 => HsmScheme::Rsa3072,
-        }
+        self.spec().category
+    }
+
+    /// How its keys sign. This is not part of the SDK, because [`Algorithm`] gains variants.
+    #[doc(hidden)]
+    pub fn algorithm(self) -> Algorithm {
+        self.spec().algorithm
     }
 
     /// The name in commands, configuration and policy.
     pub fn as_str(self) -> &'static str {
-        if self == Self::Rsa3072Pkcs1 { "rsa-3072-pkcs1" } else { self.category().as_str() }
+        self.spec().name
     }
 
     /// Reads the name.
@@ -71,7 +128,7 @@ impl ExactHsmScheme {
 
     /// The number in key specifications and key records.
     pub fn number(self) -> u32 {
-        if self == Self::Rsa3072Pkcs1 { 5 } else { self.category().number() }
+        self.spec().number
     }
 
     /// Reads that number.
@@ -81,43 +138,34 @@ impl ExactHsmScheme {
 
     /// The first bundle edition that has this scheme.
     pub fn since(self) -> Edition {
-        if self == Self::Rsa3072Pkcs1 { Edition::Three } else { Edition::One }
+        self.spec().since
     }
 
     /// The JOSE name (`alg`) of the key's signature on a message.
     pub fn jose_algorithm(self) -> &'static str {
-        match self {
-            Self::EcdsaP256 => "ES256",
-            Self::EcdsaSecp256k1 => "ES256K",
-            Self::Ed25519 => "EdDSA",
-            Self::Rsa3072 => "PS256",
-            Self::Rsa3072Pkcs1 => "RS256",
-        }
+        self.spec().jose
     }
 
     /// Whether a raw key of this scheme signs a digest of this many bytes.
     pub fn signs_digest_of(self, bytes: usize) -> bool {
-        bytes == 32 || (self == Self::Rsa3072Pkcs1 && matches!(bytes, 48 | 64))
+        match self.algorithm() {
+            Algorithm::Ecdsa(Curve::P256 | Curve::Secp256k1) | Algorithm::Ed25519 | Algorithm::Rsa(_, Padding::Pss) => {
+                bytes == 32
+            }
+            Algorithm::Rsa(_, Padding::Pkcs1) => matches!(bytes, 32 | 48 | 64),
+        }
     }
 }
 
 impl ExactPurpose {
-    const ALL: [Self; 6] = [Self::Transaction, Self::Message, Self::Raw, Self::Wrap, Self::Tokenize, Self::Jwt];
-
     /// The purpose that intents state, and that older clients see.
     pub fn category(self) -> Purpose {
-        match self {
-            Self::Transaction => Purpose::Transaction,
-            Self::Message | Self::Jwt => Purpose::Message,
-            Self::Raw => Purpose::Raw,
-            Self::Wrap => Purpose::Wrap,
-            Self::Tokenize => Purpose::Tokenize,
-        }
+        self.spec().category
     }
 
     /// The name in commands, configuration and policy.
     pub fn as_str(self) -> &'static str {
-        if self == Self::Jwt { "jwt" } else { self.category().as_str() }
+        self.spec().name
     }
 
     /// Reads the name.
@@ -126,30 +174,33 @@ impl ExactPurpose {
     /// [`UnknownWord`] for any other text.
     pub fn parse(s: &str) -> Result<Self, UnknownWord> {
         let allowed = "transaction, message, raw, jwt, wrap, tokenize";
-        let found = Self::ALL.into_iter().find(|purpose| purpose.as_str() == s);
+        let found = Self::ALL.iter().copied().find(|purpose| purpose.as_str() == s);
         found.ok_or_else(|| UnknownWord { what: "purpose", given: s.into(), allowed })
     }
 
     /// The number in key specifications and key records.
     pub fn number(self) -> u32 {
-        if self == Self::Jwt { 6 } else { self.category().number() }
+        self.spec().number
     }
 
     /// Reads that number.
     pub fn from_number(n: u32) -> Option<Self> {
-        Self::ALL.into_iter().find(|purpose| purpose.number() == n)
+        Self::ALL.iter().copied().find(|purpose| purpose.number() == n)
     }
 
     /// The first bundle edition that has this purpose.
     pub fn since(self) -> Edition {
-        if self == Self::Jwt { Edition::Three } else { Edition::One }
+        self.spec().since
     }
 
     /// Whether a signing key of this scheme can have this purpose.
     pub fn suits(self, scheme: ExactHsmScheme) -> bool {
         match self {
             Self::Transaction | Self::Message | Self::Raw => true,
-            Self::Jwt => matches!(scheme.category(), HsmScheme::EcdsaP256 | HsmScheme::Rsa3072),
+            Self::Jwt => match scheme.algorithm() {
+                Algorithm::Ecdsa(Curve::P256) | Algorithm::Rsa(..) => true,
+                Algorithm::Ecdsa(Curve::Secp256k1) | Algorithm::Ed25519 => false,
+            },
             Self::Wrap | Self::Tokenize => false,
         }
     }

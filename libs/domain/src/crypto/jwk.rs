@@ -28,11 +28,21 @@ impl PublicKey {
 }
 
 impl ExactPublicKey {
+    /// See [`PublicKey::jwk_members`].
+    pub fn jwk_members(&self) -> BTreeMap<&'static str, String> {
+        self.key().jwk_members()
+    }
+
+    /// See [`PublicKey::jwk_thumbprint`].
+    pub fn jwk_thumbprint(&self) -> String {
+        self.key().jwk_thumbprint()
+    }
+
     /// The JWK with which to verify the key's tokens. Its `kid` is the thumbprint.
     pub fn jwk(&self) -> Value {
-        let mut members = self.key().jwk_members();
+        let mut members = self.jwk_members();
         let algorithm = self.scheme().jose_algorithm();
-        members.extend([("alg", algorithm.into()), ("kid", self.key().jwk_thumbprint()), ("use", "sig".into())]);
+        members.extend([("alg", algorithm.into()), ("kid", self.jwk_thumbprint()), ("use", "sig".into())]);
         json!(members)
     }
 }

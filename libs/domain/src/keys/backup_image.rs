@@ -19,7 +19,7 @@ impl KeyImage {
     /// malformed.
     pub fn live_keys(&self) -> Option<Vec<(HomeKey, u32)>> {
         let record = HsmKeyRecord::from_bytes(&self.record).ok()?;
-        let signing = record.exact_public_key().filter(|_| !self.retired);
+        let signing = record.public_key().filter(|_| !self.retired);
         let mut keys = Vec::from_iter(signing.map(|key| (HomeKey::Signing(record.object(), key.scheme()), 1)));
         for version in &self.versions {
             let version = version.read()?;

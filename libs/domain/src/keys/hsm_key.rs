@@ -12,7 +12,6 @@ use crate::cluster::boot::{BadSignedMessage, SignedMessage};
 use crate::cluster::roster::Roster;
 use crate::crypto::dsse::{Envelope, SigningKey};
 use crate::crypto::exact_key::ExactPublicKey;
-use crate::crypto::spki::PublicKey;
 use crate::keys::hsm_object::{KekId, KeyCheckValue, ObjectId};
 pub use crate::records::HsmKeyCertificate;
 use crate::request::intent::{BadIntent, decode_canonical};
@@ -98,12 +97,7 @@ impl HsmKeySpec {
 
 impl HsmKeyRecord {
     /// The public key, if this is a signing key.
-    pub fn public_key(&self) -> Option<&PublicKey> {
-        self.exact_public_key().map(ExactPublicKey::key)
-    }
-
-    /// The public key with its exact scheme, if this is a signing key. Signatures are verified with this one.
-    pub fn exact_public_key(&self) -> Option<&ExactPublicKey> {
+    pub fn public_key(&self) -> Option<&ExactPublicKey> {
         match &self.material {
             Material::Signing(public_key) => Some(public_key),
             Material::Kek { .. } | Material::Tokens { .. } => None,
@@ -137,7 +131,7 @@ impl HsmKeyRecord {
         match &self.material {
             Material::Signing(public_key) => {
                 body.scheme = public_key.scheme().number();
-                body.public_key = public_key.key().to_spki();
+                body.public_key = public_key.to_spki();
             }
             Material::Kek { id, check_value } => {
                 body.kek_id = id.0.to_vec();
@@ -166,10 +160,12 @@ impl HsmKeyRecord {
             request_id: RequestId::from_slice(&b.request_id)?,
             purpose,
             home: NodeName::parse(&b.home).ok()?,
-            material: match purpose.category() {
-                Purpose::Wrap => kek_material(b)?,
-                Purpose::Tokenize => tokens_material(b)?,
-                Purpose::Transaction | Purpose::Message | Purpose::Raw => signing_material(b, purpose)?,
+            material: match purpose {
+                ExactPurpose::Wrap => kek_material(b)?,
+                ExactPurpose::Tokenize => tokens_material(b)?,
+                ExactPurpose::Transaction | ExactPurpose::Message | ExactPurpose::Raw | ExactPurpose::Jwt => {
+                    signing_material(b, purpose)?
+                }
             },
         })
     }
@@ -195,7 +191,7 @@ impl HsmKeyRecord {
 
 fn signing_material(b: &HsmKeyRecordBody, purpose: ExactPurpose) -> Option<Material> {
     let scheme = ExactHsmScheme::from_number(b.scheme)?;
-    let public_key = ExactPublicKey::new(PublicKey::from_spki(&b.public_key).ok()?, scheme).ok()?;
+    let public_key = ExactPublicKey::from_spki(scheme, &b.public_key).ok()?;
     let fields_match_kind = purpose.suits(scheme) && b.kek_id.is_empty();
     (fields_match_kind && b.check_value.is_empty() && b.spec.is_empty()).then_some(Material::Signing(public_key))
 }

@@ -107,3 +107,24 @@ fn a_key_set_names_a_key_by_the_thumbprint_of_rfc_8037() {
     });
     assert_eq!(jwk::key_set([&rfc_8037_key()]), json!({ "keys": [expected] }));
 }
+
+#[test]
+fn names_and_numbers_are_unique_and_agree_with_the_frozen_types() {
+    let listed = |error: scheme::UnknownWord, name| error.allowed.split(", ").any(|word| word == name);
+    for &scheme in ExactHsmScheme::ALL {
+        assert_eq!(ExactHsmScheme::parse(scheme.as_str()), Ok(scheme));
+        assert_eq!(ExactHsmScheme::from_number(scheme.number()), Some(scheme));
+        assert!(listed(ExactHsmScheme::parse("").unwrap_err(), scheme.as_str()), "{scheme}");
+        let frozen = scheme.category();
+        let twin = ExactHsmScheme::from(frozen);
+        assert_eq!((twin.as_str(), twin.number(), twin.category()), (frozen.as_str(), frozen.number(), frozen));
+    }
+    for &purpose in ExactPurpose::ALL {
+        assert_eq!(ExactPurpose::parse(purpose.as_str()), Ok(purpose));
+        assert_eq!(ExactPurpose::from_number(purpose.number()), Some(purpose));
+        assert!(listed(ExactPurpose::parse("").unwrap_err(), purpose.as_str()), "{purpose}");
+        let frozen = purpose.category();
+        let twin = ExactPurpose::from(frozen);
+        assert_eq!((twin.as_str(), twin.number(), twin.category()), (frozen.as_str(), frozen.number(), frozen));
+    }
+}

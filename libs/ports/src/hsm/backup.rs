@@ -5,8 +5,8 @@
 
 use super::{HomeKey, HsmError, KeyCheckValue};
 use crate::Pending;
+use tally_domain::ExactPublicKey;
 use tally_domain::secret::SecretBytes;
-use tally_domain::spki::PublicKey;
 
 /// A key that the HSM has unwrapped and will not export.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub struct RecoverableKey {
     /// The key in the HSM.
     pub installed: InstalledKey,
     /// The public key, for a signing key.
-    pub public_key: Option<PublicKey>,
+    pub public_key: Option<ExactPublicKey>,
     /// An AES-256 key for this one copy, under the recovery key: RSA-OAEP with SHA-1 and no label.
     pub carrier: Vec<u8>,
     /// The key under the carrier: AES-KW (RFC 3394), or for a signing key AES-KWP (RFC 5649) of PKCS #8.

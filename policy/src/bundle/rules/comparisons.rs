@@ -14,9 +14,7 @@ use crate::bundle::vocabulary::{
 use crate::bundle::{ArgType, ListEntry, has_bad_checksum, is_invisible, network_in};
 use crate::error::Problem;
 use serde_json::Value;
-use tally_domain::{
-    Backing, Currency, Edition, ExactHsmScheme, ExactNetwork, ExactPurpose, Phrase, Purpose, Scheme, phrase,
-};
+use tally_domain::{Backing, Currency, Edition, ExactHsmScheme, ExactNetwork, ExactPurpose, Phrase, Scheme, phrase};
 
 /// The prefix of a bank's proprietary codes.
 const PROPRIETARY: &str = "Prtry:";
@@ -276,7 +274,7 @@ fn key_attribute(form: Form, text: &str, edition: Edition) -> (bool, &'static st
         ),
         _ => (
             ExactPurpose::parse(text).is_ok_and(|purpose| {
-                purpose.since() <= edition && !matches!(purpose.category(), Purpose::Wrap | Purpose::Tokenize)
+                purpose.since() <= edition && !matches!(purpose, ExactPurpose::Wrap | ExactPurpose::Tokenize)
             }),
             "purpose",
             "the purposes are `transaction`, `message`, and for keys in an HSM or for Taproot also `raw`; from edition \

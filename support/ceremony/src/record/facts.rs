@@ -5,12 +5,12 @@ use crate::script::describe_spec;
 use std::collections::BTreeMap;
 use tally_chains::bitcoin::{self, AddressType};
 use tally_domain::key::KeyRecord;
-use tally_domain::{KeySpec, Network, NodeName, Scheme};
+use tally_domain::{ExactNetwork, KeySpec, NodeName, Scheme};
 
 impl KeySummary {
     /// Summarizes a key.
     pub fn of(key: &KeyRecord) -> Self {
-        let on_bitcoin = |kind| ("bitcoin", bitcoin::address(&key.public_key, kind, Network::Bitcoin).ok());
+        let on_bitcoin = |kind| ("bitcoin", bitcoin::address(&key.public_key, kind, ExactNetwork::Bitcoin).ok());
         let addresses = match key.scheme {
             Scheme::EcdsaSecp256k1 => {
                 vec![("evm", tally_chains::evm_address(&key.public_key).ok()), on_bitcoin(AddressType::P2wpkh)]

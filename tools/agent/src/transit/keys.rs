@@ -1,6 +1,6 @@
 //! The keys that the transit API serves: the P-256 keys, RSA keys and KEKs that the configuration lists for tools.
 
-use super::sign::Padding;
+use super::sign::padding_name;
 use crate::Agent;
 use crate::config::Config;
 use crate::problem::Problem;
@@ -10,7 +10,8 @@ use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use tally_cli_support::pem::CertChain;
 use tally_client::KeyBacking;
-use tally_domain::{Digest, ExactHsmScheme, ExactPublicKey, ExactPurpose, KekState, KeyName};
+use tally_domain::algorithm::{Algorithm, Curve, RsaSize};
+use tally_domain::{Digest, ExactPublicKey, ExactPurpose, KekState, KeyName};
 
 /// The configured certificate chains, by key.
 pub(super) type Certificates = BTreeMap<KeyName, Certificate>;
@@ -104,10 +105,10 @@ async fn find(agent: &Agent, name: &KeyName) -> Result<ToolKey, Problem> {
 
 /// Vault's name for the type of a key, and for its curve or size. `None` for the schemes that can hold funds.
 fn key_type(key: &ExactPublicKey) -> Option<(&'static str, &'static str)> {
-    match key.scheme() {
-        ExactHsmScheme::EcdsaP256 => Some(("ecdsa-p256", "P-256")),
-        ExactHsmScheme::Rsa3072 | ExactHsmScheme::Rsa3072Pkcs1 => Some(("rsa-3072", "rsa-3072")),
-        _ => None,
+    match key.scheme().algorithm() {
+        Algorithm::Ecdsa(Curve::P256) => Some(("ecdsa-p256", "P-256")),
+        Algorithm::Rsa(RsaSize::Bits3072, _) => Some(("rsa-3072", "rsa-3072")),
+        Algorithm::Ecdsa(Curve::Secp256k1) | Algorithm::Ed25519 => None,
     }
 }
 
@@ -118,7 +119,7 @@ pub(super) async fn describe(agent: &Agent, name: &KeyName) -> Result<Value, Pro
         ToolKey::Kek => return describe_kek(agent, name).await,
     };
     let certificate = agent.transit.certificates.get(name);
-    if certificate.is_some_and(|leaf| leaf.spki_sha256 != Digest::of(&public_key.key().to_spki()).to_string()) {
+    if certificate.is_some_and(|leaf| leaf.spki_sha256 != Digest::of(&public_key.to_spki()).to_string()) {
         let detail = format!(
             "The first certificate in the file that is configured for {name} belongs to another key. Put the key's \
              own certificate first, and restart the agent."
@@ -131,13 +132,13 @@ pub(super) async fn describe(agent: &Agent, name: &KeyName) -> Result<Value, Pro
         "name": name.as_str(),
         "type": key_type,
         "latest_version": 1,
-        "keys": { "1": { "name": parameters, "public_key": public_key.key().to_pem(), "certificate_chain": chain } },
+        "keys": { "1": { "name": parameters, "public_key": public_key.to_pem(), "certificate_chain": chain } },
         "exportable": false,
         "supports_signing": true,
         "supports_encryption": false,
         "supports_decryption": false,
         "tally_purpose": if signs_digests { ExactPurpose::Raw } else { ExactPurpose::Message }.as_str(),
-        "tally_padding": Padding::of(&public_key).map(Padding::as_str),
+        "tally_padding": public_key.scheme().algorithm().padding().map(padding_name),
     }))
 }
 

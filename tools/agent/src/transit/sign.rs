@@ -10,7 +10,8 @@ use p256::ecdsa::Signature as EcdsaSignature;
 use serde_json::json;
 use sha2::{Digest as _, Sha256, Sha384, Sha512};
 use tally_client::RequestParams;
-use tally_domain::{ExactHsmScheme, ExactPublicKey, KeyName};
+use tally_domain::algorithm::{Algorithm, Curve, Padding};
+use tally_domain::{ExactPublicKey, KeyName};
 
 /// ECDSA uses only as many leading bytes of a digest as the curve's order has.
 const P256_DIGEST_BYTES: usize = 32;
@@ -27,13 +28,6 @@ pub(super) struct SigningInput {
     encoding: Encoding,
 }
 
-/// The padding of an RSA signature.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Padding {
-    Pss,
-    Pkcs1,
-}
-
 /// Vault's `marshaling_algorithm`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Encoding {
@@ -46,21 +40,11 @@ enum Encoding {
 /// The signature of a `verify` call, without its prefix and Base64.
 pub(super) struct Signature(Vec<u8>);
 
-impl Padding {
-    /// `None` unless the key is an RSA key.
-    pub(super) fn of(key: &ExactPublicKey) -> Option<Self> {
-        match key.scheme() {
-            ExactHsmScheme::Rsa3072 => Some(Self::Pss),
-            ExactHsmScheme::Rsa3072Pkcs1 => Some(Self::Pkcs1),
-            _ => None,
-        }
-    }
-
-    pub(super) fn as_str(self) -> &'static str {
-        match self {
-            Self::Pss => "pss",
-            Self::Pkcs1 => "pkcs1v15",
-        }
+/// Vault's `signature_algorithm`.
+pub(super) fn padding_name(padding: Padding) -> &'static str {
+    match padding {
+        Padding::Pss => "pss",
+        Padding::Pkcs1 => "pkcs1v15",
     }
 }
 
@@ -110,12 +94,17 @@ impl SigningInput {
 
     /// Returns the bytes that the key signs. `padding` is ignored for P-256: cosign names one for every key.
     fn digest_for(&self, key: &ExactPublicKey, padding: Option<Padding>) -> Result<&[u8], Problem> {
-        let Some(own) = Padding::of(key) else { return Ok(self.digest.get(..P256_DIGEST_BYTES).unwrap_or_default()) };
+        let own = match key.scheme().algorithm() {
+            Algorithm::Rsa(_, own) => own,
+            Algorithm::Ecdsa(Curve::P256 | Curve::Secp256k1) | Algorithm::Ed25519 => {
+                return Ok(self.digest.get(..P256_DIGEST_BYTES).unwrap_or_default());
+            }
+        };
         if padding.is_some_and(|asked| asked != own) {
             return Err(Problem::invalid(format!(
                 "This key signs only with the padding {0}. Set `signature_algorithm` to {0}, or use another key: the \
                  scheme rsa-3072 has pss, and rsa-3072-pkcs1 has pkcs1v15.",
-                own.as_str()
+                padding_name(own)
             )));
         }
         if !key.scheme().signs_digest_of(self.digest.len()) {
@@ -159,11 +148,13 @@ pub(super) async fn sign(agent: &Agent, name: &KeyName, input: &SigningInput) ->
 
 fn encode(key: &ExactPublicKey, input: &SigningInput, signature: &[u8]) -> Option<String> {
     let base64 = input.encoding.base64();
-    Some(match (key.scheme(), input.encoding) {
-        (ExactHsmScheme::EcdsaP256, Encoding::Asn1) => {
+    Some(match (key.scheme().algorithm(), input.encoding) {
+        (Algorithm::Ecdsa(Curve::P256), Encoding::Asn1) => {
             base64.encode(EcdsaSignature::from_slice(signature).ok()?.to_der().as_bytes())
         }
-        _ => base64.encode(signature),
+        (_, Encoding::Jws) | (Algorithm::Ecdsa(Curve::Secp256k1) | Algorithm::Ed25519 | Algorithm::Rsa(..), _) => {
+            base64.encode(signature)
+        }
     })
 }
 
@@ -177,10 +168,12 @@ pub(super) async fn verify(
     let key = keys::signing_key(agent, name).await?.public_key;
     // No default applies here: cosign signs with pkcs1v15, and names no padding when it verifies.
     let digest = input.digest_for(&key, input.padding)?;
-    let ecdsa = match (key.scheme(), input.encoding) {
-        (ExactHsmScheme::EcdsaP256, Encoding::Asn1) => EcdsaSignature::from_der(signature),
-        (ExactHsmScheme::EcdsaP256, Encoding::Jws) => EcdsaSignature::from_slice(signature),
-        _ => return Ok(key.verify(digest, signature).is_ok()),
+    let ecdsa = match (key.scheme().algorithm(), input.encoding) {
+        (Algorithm::Ecdsa(Curve::P256), Encoding::Asn1) => EcdsaSignature::from_der(signature),
+        (Algorithm::Ecdsa(Curve::P256), Encoding::Jws) => EcdsaSignature::from_slice(signature),
+        (Algorithm::Ecdsa(Curve::Secp256k1) | Algorithm::Ed25519 | Algorithm::Rsa(..), _) => {
+            return Ok(key.verify(digest, signature).is_ok());
+        }
     };
     // Like Vault and other verifiers of P-256, accept both values of s.
     Ok(ecdsa.is_ok_and(|ecdsa| key.verify(digest, &ecdsa.normalize_s().to_bytes()).is_ok()))

@@ -17,7 +17,7 @@ use tally_chains::{Wallet, solana};
 use tally_cli_support::output::CommandOutput;
 use tally_cli_support::profile::ProfileArg;
 use tally_cli_support::public_key::wallet;
-use tally_domain::{DerivationPath, Digest, ExactNetwork, KeyName, Network, Scheme};
+use tally_domain::{DerivationPath, Digest, ExactNetwork, KeyName, Scheme};
 
 /// The value of each UTXO: 0.05 BTC.
 const UTXO_SATOSHIS: u64 = 5_000_000;
@@ -88,14 +88,14 @@ pub fn psbt(
     change: Change,
 ) -> anyhow::Result<Vec<u8>> {
     let kind = AddressType::default_for(wallet.scheme);
-    let fingerprint = Account::new(wallet, Network::Bitcoin)?.fingerprint().parse()?;
+    let fingerprint = Account::new(wallet, ExactNetwork::Bitcoin)?.fingerprint().parse()?;
     let derive_child = |steps: [u32; 2]| -> anyhow::Result<(PublicKey, KeySource, ScriptBuf)> {
         let steps = if wallet.chain_code.is_some() { steps.to_vec() } else { Vec::new() };
         let key = wallet
             .key_at(&DerivationPath::new(steps.clone())?)
             .context("the key has no child key at this derivation path")?;
         let origin = (fingerprint, steps.into_iter().map(ChildNumber::from).collect());
-        Ok((PublicKey::from_slice(&key)?, origin, script(&address(&key, kind, Network::Bitcoin)?)?))
+        Ok((PublicKey::from_slice(&key)?, origin, script(&address(&key, kind, ExactNetwork::Bitcoin)?)?))
     };
     let pay = |satoshis, script_pubkey| TxOut { value: Amount::from_sat(satoshis), script_pubkey };
     let transaction = |input, output| Transaction {

@@ -226,7 +226,7 @@ impl Record {
                 wallet.decode_with_receivers(edition, format, chain, payload, receivers)
             }
             (kind, Self::Threshold(key)) => decode_as(edition, kind, key.scheme, chain, payload),
-            (kind, Self::Hsm(key)) => decode_hsm_as(edition, kind, key.exact_public_key()?.scheme(), chain, payload),
+            (kind, Self::Hsm(key)) => decode_hsm_as(edition, kind, key.public_key()?.scheme(), chain, payload),
         };
         decoded.ok()?.jobs.within(&intent.path).ok()
     }

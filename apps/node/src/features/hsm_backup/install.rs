@@ -4,7 +4,7 @@ use super::HsmBackupContext;
 use anyhow::{Context as _, ensure};
 use tally_backup_format::Decryptor;
 use tally_backup_format::hsm_backup::KeyFile;
-use tally_domain::{Digest, SecretBytes};
+use tally_domain::SecretBytes;
 use tally_ports::hsm::{HomeKey, KekId, KeyCheckValue};
 use tally_ports::store::hsm_backup::{KeyCopy, KeyImage, VersionImage};
 
@@ -73,10 +73,9 @@ async fn install_in_hsms(
             ctx.hsm.replicate_vault_key(key, standby_copy).await.context(STANDBY_REJECTED)?
         }
         (HomeKey::Signing(id, scheme), _) => {
-            let probe = Digest::of(PROBE).0;
-            let signature = ctx.hsm.sign(id, scheme, probe.to_vec()).await?;
-            let verifies =
-                file.record.exact_public_key().is_some_and(|public| public.verify(&probe, &signature).is_ok());
+            let probe = scheme.signing_input(PROBE);
+            let signature = ctx.hsm.sign(id, scheme, probe.clone()).await?;
+            let verifies = file.record.public_key().is_some_and(|public| public.verify(&probe, &signature).is_ok());
             ensure!(verifies, "a test signature by the key restored to the HSM does not match the recorded public key");
         }
         (HomeKey::Kek(_) | HomeKey::Vault(_), None) => {}

@@ -5,7 +5,9 @@ use crate::state::hsm_keys::HsmKeyEntry;
 use crate::state::keys::KeyEntry;
 use tally_chains::{Wallet, WalletAddress};
 use tally_domain::key::KeyCertificate;
-use tally_domain::{Backing, DerivationPath, HsmKeyRecord, KekState, KeyName, Material, PublicKey, Purpose, Scheme};
+use tally_domain::{
+    Backing, DerivationPath, ExactPublicKey, ExactPurpose, HsmKeyRecord, KekState, KeyName, Material, Purpose, Scheme,
+};
 use tally_policy::Bundle;
 use tally_ports::store::KekVersionRow;
 use tally_proto::v1;
@@ -56,11 +58,11 @@ pub fn key_to_proto(entry: &KeyEntry, certificate: Option<&KeyCertificate>) -> v
 pub fn hsm_key_to_proto(entry: &HsmKeyEntry) -> v1::Key {
     let record = &entry.record;
     let (public_key, pem, check_value) = match &record.material {
-        Material::Signing(key) => (key.key().to_spki(), key.key().to_pem(), String::new()),
+        Material::Signing(key) => (key.to_spki(), key.to_pem(), String::new()),
         Material::Kek { check_value, .. } => (Vec::new(), String::new(), check_value.to_string()),
         Material::Tokens { .. } => (Vec::new(), String::new(), String::new()),
     };
-    let scheme = record.public_key().map_or(record.algorithm(), |key| key.scheme().as_str());
+    let scheme = record.public_key().map_or(record.algorithm(), |key| key.scheme().category().as_str());
     let purpose = record.purpose.category().as_str();
     let unless_same = |exact: &str, category: &str| if exact == category { String::new() } else { exact.to_owned() };
     v1::Key {
@@ -125,8 +127,8 @@ fn signed_records_to_proto(entry: &HsmKeyEntry) -> Vec<v1::Statement> {
 
 /// The Ethereum address of a key that signs transactions. Other keys have none: nobody should pay to them.
 pub fn evm_address(record: &HsmKeyRecord) -> String {
-    match (record.purpose.category(), record.public_key().and_then(PublicKey::secp256k1_compressed)) {
-        (Purpose::Transaction, Some(point)) => tally_chains::evm_address(&point).unwrap_or_default(),
+    match (record.purpose, record.public_key().and_then(ExactPublicKey::secp256k1_compressed)) {
+        (ExactPurpose::Transaction, Some(point)) => tally_chains::evm_address(&point).unwrap_or_default(),
         _ => String::new(),
     }
 }

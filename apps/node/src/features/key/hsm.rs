@@ -13,8 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::{
-    Digest, Edition, ExactHsmScheme, ExactPublicKey, HsmKeyRecord, Intent, KekNumber, Material, PublicKey, Reason,
-    Refusal,
+    Digest, Edition, ExactHsmScheme, ExactPublicKey, HsmKeyRecord, Intent, KekNumber, Material, Reason, Refusal,
 };
 use tally_ports::hsm::{HsmError, ObjectId};
 use tally_ports::store::Write;
@@ -128,7 +127,6 @@ async fn generate_and_register(
     match cleared.operation() {
         RequestedKey::Signing(spec) => {
             let public_key = signing_key(ctx, cleared.object(), spec.scheme).await?;
-            let public_key = ExactPublicKey::new(public_key, spec.scheme).map_err(|_| Reason::Hsm)?;
             let record = cleared.record(Material::Signing(public_key), &ctx.boot)?;
             let mut batch = register_name_batch(cleared.verified(), &record, &ctx.boot, now());
             if ctx.vault.vaults().store.key_copy(&cleared.object().0)?.is_some() {
@@ -163,7 +161,7 @@ async fn generate_and_register(
     }
 }
 
-async fn signing_key(ctx: &Arc<KeyContext>, id: ObjectId, scheme: ExactHsmScheme) -> Result<PublicKey, Refusal> {
+async fn signing_key(ctx: &Arc<KeyContext>, id: ObjectId, scheme: ExactHsmScheme) -> Result<ExactPublicKey, Refusal> {
     let mut outcome = Err(HsmError::Busy);
     for _ in 0..HSM_ATTEMPTS_MAX {
         outcome = hsm_backup::create::signing_key(&ctx.hsm_backup, id, scheme).await?;

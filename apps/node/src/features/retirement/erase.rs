@@ -8,6 +8,7 @@ use crate::net::wire::{self, reply};
 use crate::state::disk::commit;
 use crate::state::old_state;
 use crate::state::retirements::RetiredKey;
+use crate::telemetry::causes::tampered;
 use crate::timings::{Task, timings};
 use std::sync::Arc;
 use tally_audit::event::EventBody;
@@ -55,7 +56,7 @@ pub async fn erase(ctx: &RetirementContext, key: &KeyName) -> Result<(), Refusal
         .bundle()
         .roster()
         .verify_with_history(|past_roster| retired.certificate.verify(past_roster))
-        .map_err(|_| Reason::Tampered)?;
+        .map_err(tampered("a retirement"))?;
     let record = match own_record(ctx, &vote)? {
         Some(record) => record,
         None => fetch_record(ctx, &vote).await.ok_or(Reason::KeyNotFound)?,
@@ -97,7 +98,7 @@ async fn destroy_in_hsm(ctx: &RetirementContext, record: &[u8]) -> Result<(), Re
             ctx.hsm.destroy_sealing_key(SealingKeyId::derive(&key.name, key.epoch, &key.request_id)).await
         }
         (_, Ok(key)) if key.home == *ctx.name() => {
-            ctx.hsm.destroy_signing_key(key.object(), key.exact_public_key().ok_or(Reason::Tampered)?.scheme()).await
+            ctx.hsm.destroy_signing_key(key.object(), key.public_key().ok_or(Reason::Tampered)?.scheme()).await
         }
         (Ok(_), _) | (_, Ok(_)) => Ok(()),
         (Err(_), Err(_)) => return Err(Reason::Tampered.into()),

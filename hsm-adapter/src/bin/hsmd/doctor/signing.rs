@@ -6,7 +6,8 @@
 use super::target::HsmUnderTest;
 use super::{Finding, Verdict, new_finding};
 use cryptoki::object::{Attribute, AttributeType, ObjectClass, ObjectHandle};
-use tally_domain::{Digest, ExactHsmScheme, ExactPublicKey, HsmScheme, spki};
+use tally_domain::ExactHsmScheme;
+use tally_domain::algorithm::Padding;
 use tally_hsm_adapter::internals::{Fault, signing_keys};
 use tally_ports::hsm::ObjectId;
 
@@ -41,29 +42,9 @@ pub fn identity(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     Ok(findings)
 }
 
-pub fn ed25519(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
-    let (pair, id) = pair(target, ExactHsmScheme::Ed25519)?;
-    check_signatures(target, pair, id, ExactHsmScheme::Ed25519)
-}
-
-pub fn p256(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
-    let (pair, id) = pair(target, ExactHsmScheme::EcdsaP256)?;
-    check_signatures(target, pair, id, ExactHsmScheme::EcdsaP256)
-}
-
-pub fn secp256k1(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
-    let (pair, id) = pair(target, ExactHsmScheme::EcdsaSecp256k1)?;
-    check_signatures(target, pair, id, ExactHsmScheme::EcdsaSecp256k1)
-}
-
-pub fn rsa(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
-    let (pair, id) = pair(target, ExactHsmScheme::Rsa3072)?;
-    check_signatures(target, pair, id, ExactHsmScheme::Rsa3072)
-}
-
-pub fn rsa_pkcs1(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
-    let (pair, id) = pair(target, ExactHsmScheme::Rsa3072Pkcs1)?;
-    check_signatures(target, pair, id, ExactHsmScheme::Rsa3072Pkcs1)
+pub fn scheme(target: &HsmUnderTest<'_>, scheme: ExactHsmScheme) -> Result<Vec<Finding>, Fault> {
+    let (pair, id) = pair(target, scheme)?;
+    check_signatures(target, pair, id, scheme)
 }
 
 /// Generates a key pair from the adapter's templates, but as session objects.
@@ -93,17 +74,12 @@ fn check_signatures(
 ) -> Result<Vec<Finding>, Fault> {
     let public =
         target.call("C_FindObjects or C_GetAttributeValue", |s| signing_keys::read_public_key(s, id, scheme))?;
-    let public = ExactPublicKey::new(public, scheme)
-        .map_err(|_| Fault::bad_result("C_GetAttributeValue", "another kind of key"))?;
     let mut high_s_count = 0;
     for n in 0..SIGNATURES {
-        let digest = Digest::of(&[n]).0;
-        let signature = target.call("C_Sign", |s| signing_keys::sign(s, key, scheme, &digest))?;
-        let normalized = match scheme.category() {
-            ecdsa @ (HsmScheme::EcdsaP256 | HsmScheme::EcdsaSecp256k1) => spki::low_s(ecdsa, &signature).ok(),
-            HsmScheme::Ed25519 | HsmScheme::Rsa3072 => Some(signature.clone()),
-        };
-        let Some(normalized) = normalized.filter(|normalized| public.verify(&digest, normalized).is_ok()) else {
+        let to_sign = scheme.signing_input(&[n; 32]);
+        let signature = target.call("C_Sign", |s| signing_keys::sign(s, key, scheme, &to_sign))?;
+        let normalized = scheme.normalize(&signature).ok();
+        let Some(normalized) = normalized.filter(|normalized| public.verify(&to_sign, normalized).is_ok()) else {
             return Ok(vec![
                 new_finding(Verdict::Wrong, "a signature does not verify").with_advice("do not use this HSM to sign"),
             ]);
@@ -116,14 +92,11 @@ fn check_signatures(
         findings
             .push(new_finding(Verdict::Differs, detail).with_advice("nothing: a node normalizes signatures to low s"));
     }
-    let (other_scheme, detail) = match scheme {
-        ExactHsmScheme::Rsa3072 => {
-            (ExactHsmScheme::Rsa3072Pkcs1, "a key restricted to RSA-PSS also signs with PKCS#1 v1.5")
-        }
-        ExactHsmScheme::Rsa3072Pkcs1 => {
-            (ExactHsmScheme::Rsa3072, "a key restricted to PKCS#1 v1.5 also signs with RSA-PSS")
-        }
-        _ => return Ok(findings),
+    // Signing depends only on the padding of `other_scheme`, not on its size.
+    let (other_scheme, detail) = match scheme.algorithm().padding() {
+        Some(Padding::Pss) => (ExactHsmScheme::Rsa3072Pkcs1, "a key restricted to RSA-PSS also signs with PKCS#1 v1.5"),
+        Some(Padding::Pkcs1) => (ExactHsmScheme::Rsa3072, "a key restricted to PKCS#1 v1.5 also signs with RSA-PSS"),
+        None => return Ok(findings),
     };
     if target.call("C_Sign", |s| signing_keys::sign(s, key, other_scheme, &[1; 32])).is_ok() {
         findings.push(new_finding(Verdict::Differs, detail).with_advice("do not let other programs use this HSM"));

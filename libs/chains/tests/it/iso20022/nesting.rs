@@ -4,7 +4,7 @@ use super::{V3, V9, V11, facts, with};
 use tally_chains::iso20022::{BadPayment, Fault};
 use tally_chains::{ChainError, decode, decode_as, decode_hsm, decode_hsm_as};
 use tally_domain::facts::Facts;
-use tally_domain::{Edition, HsmScheme, PayloadKind, Scheme};
+use tally_domain::{Edition, ExactHsmScheme, PayloadKind, Scheme};
 
 const TRANSFER: &str = "<CdtTrfTxInf><Amt><InstdAmt Ccy=\"EUR\">5000000</InstdAmt></Amt></CdtTrfTxInf>";
 
@@ -42,12 +42,12 @@ fn only_nodes_under_edition_four_refuse_a_nested_transfer() {
     let kind = PayloadKind::Iso20022;
     let content = file.as_bytes();
     assert_eq!(read(Edition::Four, &file).unwrap_err(), refusal);
-    assert_eq!(decode_hsm_as(Edition::Four, kind, HsmScheme::EcdsaP256, "", content).unwrap_err(), refusal);
+    assert_eq!(decode_hsm_as(Edition::Four, kind, ExactHsmScheme::EcdsaP256, "", content).unwrap_err(), refusal);
 
     // Clients and the reconciler must read what nodes have signed under an older edition.
     assert_eq!(facts(&file), facts(V9));
     assert_eq!(decode(kind, Scheme::Ed25519, "", content).unwrap().facts, Facts::Payment(facts(V9)));
-    assert_eq!(decode_hsm(kind, HsmScheme::EcdsaP256, "", content).unwrap().facts, Facts::Payment(facts(V9)));
+    assert_eq!(decode_hsm(kind, ExactHsmScheme::EcdsaP256, "", content).unwrap().facts, Facts::Payment(facts(V9)));
 }
 
 #[test]

@@ -12,7 +12,7 @@ use tally_chain_tools::bitcoin::Account;
 use tally_chains::bitcoin::{AddressType, PsbtFault, address, replacing};
 use tally_chains::{ChainError, ProducedSignature, Wallet, assemble};
 use tally_domain::facts::{Facts, SpendTerms};
-use tally_domain::{DerivationPath, Digest, Edition, Network, Scheme, WalletKind};
+use tally_domain::{DerivationPath, Digest, Edition, ExactNetwork, Scheme, WalletKind};
 
 fn vectors() -> Value {
     serde_json::from_str(include_str!("../../vectors/bips/bitcoin.json")).unwrap()
@@ -56,7 +56,8 @@ fn assembling_the_bip_371_signature_gives_the_published_signed_psbt() {
     let signed = Psbt::deserialize(&from_base64(&valid[1])).unwrap();
     let Input { tap_internal_key, tap_key_sig, witness_utxo, .. } = signed.inputs[0].clone();
     let wallet = single(Scheme::Taproot, [&[2][..], &tap_internal_key.unwrap().serialize()].concat());
-    let jobs = wallet.decode(Edition::Two, WalletKind::Psbt, Network::BitcoinTestnet.chain(), &unsigned).unwrap().jobs;
+    let jobs =
+        wallet.decode(Edition::Two, WalletKind::Psbt, ExactNetwork::BitcoinTestnet.chain(), &unsigned).unwrap().jobs;
     let script = witness_utxo.unwrap().script_pubkey;
     let signature = tap_key_sig.unwrap().to_vec();
     let produced = ProducedSignature {
@@ -104,7 +105,7 @@ fn outputs_and_digests_match_bip_341() {
         let coin = (from_hex(&output["script"]).into(), Input { tap_merkle_root: root, ..Input::default() });
         let psbt = spending(vec![coin], (vendor(), Default::default())).serialize();
         let wallet = single(Scheme::Taproot, [vec![2], from_hex(&output["internal_key"])].concat());
-        let decoded = wallet.decode(Edition::Two, WalletKind::Psbt, Network::Bitcoin.chain(), &psbt).unwrap();
+        let decoded = wallet.decode(Edition::Two, WalletKind::Psbt, ExactNetwork::Bitcoin.chain(), &psbt).unwrap();
         assert_eq!(decoded.jobs.first().to_sign.merkle_root(), root.map(|root| Digest(root.to_byte_array())));
     }
     let mut unsigned = Psbt::from_unsigned_tx(deserialize(&from_hex(&vectors["transaction"])).unwrap()).unwrap();
@@ -156,7 +157,7 @@ fn bip_322_signatures_interoperate_with_other_implementations() {
         let witness: bitcoin::Witness = deserialize(&bytes).unwrap();
         let wallet = single(Scheme::EcdsaSecp256k1, witness[1].into());
         let decoded = wallet
-            .decode(Edition::Two, WalletKind::BitcoinMessage, Network::Bitcoin.chain(), message.as_bytes())
+            .decode(Edition::Two, WalletKind::BitcoinMessage, ExactNetwork::Bitcoin.chain(), message.as_bytes())
             .unwrap();
         assert!(matches!(&decoded.facts, Facts::AddressProof(proof) if proof.address == address));
         let digest = decoded.jobs.first().to_sign.message();
@@ -196,9 +197,9 @@ fn addresses_match_bip_84_and_bip_86() {
         let root = master.derive_priv(&secp, &origin.parse::<bitcoin::bip32::DerivationPath>().unwrap()).unwrap();
         let wallet = Owner { root, ..Owner::of(kind) }.wallet();
         let key = wallet.key_at(&DerivationPath::parse(path).unwrap()).unwrap();
-        assert_eq!(address(&key, kind, Network::Bitcoin).unwrap(), expected);
+        assert_eq!(address(&key, kind, ExactNetwork::Bitcoin).unwrap(), expected);
         let [main, test] =
-            [Network::Bitcoin, Network::BitcoinSignet].map(|network| Account::new(&wallet, network).unwrap());
+            [ExactNetwork::Bitcoin, ExactNetwork::BitcoinSignet].map(|network| Account::new(&wallet, network).unwrap());
         assert_eq!(main.xpub().unwrap().parse::<Xpub>().unwrap().public_key, Xpub::from_priv(&secp, &root).public_key);
         let start = |key: Option<String>| key.unwrap()[..4].to_owned();
         let slip = [AddressType::P2wpkh, AddressType::P2shP2wpkh]

@@ -3,7 +3,7 @@
 use super::*;
 use tally_chains::reserves::{BadChallenge, Chain, Challenge};
 use tally_chains::{decode_as, decode_hsm_as};
-use tally_domain::{HsmScheme, PayloadKind, Reason};
+use tally_domain::{ExactHsmScheme, PayloadKind, Reason};
 
 fn assert_refused(content: &[u8], reason: Reason, said: &str) {
     let error = decode(content, "m", &[]).unwrap_err();
@@ -106,19 +106,19 @@ fn tron_needs_edition_three_a_tron_network_and_an_ecdsa_key() {
 
 #[test]
 fn transaction_is_not_signed_as_a_message_or_a_payment_file() {
-    let as_message = |edition, scheme: HsmScheme, content: &[u8]| {
+    let as_message = |edition, scheme: ExactHsmScheme, content: &[u8]| {
         decode_hsm_as(edition, PayloadKind::Message, scheme, "", content).map_err(|error| error.reason())
     };
     // Tron keeps an unknown field in the bytes that it hashes.
     for content in [raw_data("trx"), [raw_data("permissions"), vec![0x98, 0x01, 0x01]].concat()] {
-        assert_eq!(as_message(Edition::Three, HsmScheme::EcdsaSecp256k1, &content), Err(Reason::TxType));
-        assert!(as_message(Edition::Two, HsmScheme::EcdsaSecp256k1, &content).is_ok());
-        assert!(as_message(Edition::Three, HsmScheme::EcdsaP256, &content).is_ok());
+        assert_eq!(as_message(Edition::Three, ExactHsmScheme::EcdsaSecp256k1, &content), Err(Reason::TxType));
+        assert!(as_message(Edition::Two, ExactHsmScheme::EcdsaSecp256k1, &content).is_ok());
+        assert!(as_message(Edition::Three, ExactHsmScheme::EcdsaP256, &content).is_ok());
         let prefixed = decode_as(Edition::Three, PayloadKind::Message, Scheme::EcdsaSecp256k1, "", &content).unwrap();
         assert_ne!(prefixed.jobs.first().to_sign.digest(), Digest::of(&content));
     }
     let text = b"\nsee type.googleapis.com/protocol.TransferContract";
-    assert!(as_message(Edition::Three, HsmScheme::EcdsaSecp256k1, text).is_ok());
+    assert!(as_message(Edition::Three, ExactHsmScheme::EcdsaSecp256k1, text).is_ok());
 
     let sample = include_str!("../../samples/pain.001.001.09.xml");
     let document = &sample[sample.find("<Document").unwrap()..];

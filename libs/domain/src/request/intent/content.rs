@@ -3,7 +3,7 @@
 //! On the wire, both have a [`ContentKind`]. Signing code takes a [`PayloadKind`], so it never receives request
 //! parameters. The kind of the parameters follows from the action.
 
-use super::{Action, ContentKind, ExactAction, Intent};
+use super::{Action, ActionKind, ContentKind, ExactAction, Intent};
 use crate::base::chain::WalletFormat;
 use crate::base::digest::Digest;
 use crate::base::edition::Edition;
@@ -41,16 +41,16 @@ pub enum PayloadKind {
 
 impl ExactAction {
     /// Signs a Bitcoin message in the form of BIP-137. The content is the message.
-    pub const SIGN_BIP137: Self = Self::new("sign_bip137", Action::Sign);
+    pub const SIGN_BIP137: Self = ActionKind::SignBip137.to_exact();
 
     /// Signs the trial message of a key ceremony. The content is the 32-byte run ID.
-    pub const SIGN_TRIAL: Self = Self::new("sign_trial", Action::Sign);
+    pub const SIGN_TRIAL: Self = ActionKind::SignTrial.to_exact();
 
     /// Signs a JSON Web Token. The content is a [`crate::request::jwt::JwtContent`].
-    pub const SIGN_JWT: Self = Self::new("sign_jwt", Action::Sign);
+    pub const SIGN_JWT: Self = ActionKind::SignJwt.to_exact();
 
     /// Signs a Tron transaction, or any transaction with receiving paths. The content is a [`TransactionContent`].
-    pub const SIGN_TRANSACTION: Self = Self::new("sign_transaction", Action::Sign);
+    pub const SIGN_TRANSACTION: Self = ActionKind::SignTransaction.to_exact();
 }
 
 /// The exact actions whose whole content is a payload.
@@ -132,24 +132,24 @@ impl PayloadKind {
     }
 
     /// The purpose that a key must have to sign such a payload.
-    pub fn purpose(self) -> Purpose {
+    pub fn exact_purpose(self) -> ExactPurpose {
         match self {
             // Payment files and typed data can both move value. A message key would sign them under the rules for
             // messages.
-            Self::EvmTransaction | Self::Iso20022 | Self::TypedData => Purpose::Transaction,
+            Self::EvmTransaction | Self::Iso20022 | Self::TypedData => ExactPurpose::Transaction,
             // Bitcoin and Solana messages prove control of the addresses that hold funds. No chain accepts their
             // formats as a transaction.
-            Self::Wallet(_) | Self::Bip137Message => Purpose::Transaction,
+            Self::Wallet(_) | Self::Bip137Message => ExactPurpose::Transaction,
             // A trial's intent states this purpose, but the key may have any.
-            Self::Message | Self::PersonalMessage | Self::Trial => Purpose::Message,
-            Self::Jwt => ExactPurpose::Jwt.category(),
-            Self::RawDigest | Self::RawDigests => Purpose::Raw,
+            Self::Message | Self::PersonalMessage | Self::Trial => ExactPurpose::Message,
+            Self::Jwt => ExactPurpose::Jwt,
+            Self::RawDigest | Self::RawDigests => ExactPurpose::Raw,
         }
     }
 
-    /// The exact purpose that a key must have to sign such a payload. Its category is [`Self::purpose`].
-    pub fn exact_purpose(self) -> ExactPurpose {
-        if self == Self::Jwt { ExactPurpose::Jwt } else { self.purpose().into() }
+    /// The category of [`Self::exact_purpose`], which an intent states.
+    pub fn purpose(self) -> Purpose {
+        self.exact_purpose().category()
     }
 }
 

@@ -12,14 +12,14 @@ use tally_chains::Jobs;
 use tally_domain::dsse::{Envelope, content_digest};
 use tally_domain::roster::Roster;
 use tally_domain::vote::{QuorumCertificate, VoteBody};
-use tally_domain::{Action, Digest, HsmKeyRecord, Intent, KeyName};
+use tally_domain::{ActionKind, Digest, HsmKeyRecord, Intent, KeyName};
 
 impl Reader<'_> {
     /// Anyone who can connect can send an invalid intent, so that is no fault of the node.
     pub(super) fn intent(&mut self, envelope: &Envelope) -> anyhow::Result<()> {
         let Ok(intent) = Intent::read_unverified(envelope) else { return Ok(()) };
         tables::join_chunks(self.db, self.machine, &intent)?;
-        if intent.action != Action::Freeze && !self.keys.names.contains(&intent.key) {
+        if intent.action_kind() != ActionKind::Freeze && !self.keys.names.contains(&intent.key) {
             return Ok(());
         }
         let digest = content_digest(envelope);
@@ -29,11 +29,13 @@ impl Reader<'_> {
         };
         let is_verified = tables::intent(self.db, digest)?.is_some_and(|known| known.is_verified)
             || self.check(self.active_bundle(), verify)?.is_ok();
-        if matches!(intent.action, Action::CreateKey | Action::CreateHsmKey) && is_verified {
+        if matches!(intent.action_kind(), ActionKind::CreateKey | ActionKind::ImportKey | ActionKind::CreateHsmKey)
+            && is_verified
+        {
             let row = (intent.key.as_str(), intent.request_id.0);
             tables::execute(self.db, "INSERT OR IGNORE INTO log_creations VALUES (?, ?)", row)?;
         }
-        if intent.action != Action::Freeze {
+        if intent.action_kind() != ActionKind::Freeze {
             tables::add_intent(self.db, digest, &envelope.payload, is_verified, self.time())
         } else if is_verified {
             let row = params![digest.0, intent.client.as_str(), intent.note];
@@ -113,7 +115,7 @@ impl Reader<'_> {
         signatures: &[LoggedSignature],
     ) -> anyhow::Result<()> {
         let is_valid = |logged: &LoggedSignature| {
-            record.exact_public_key().is_some_and(|key| key.verify(&logged.to_sign, &logged.signature).is_ok())
+            record.public_key().is_some_and(|key| key.verify(&logged.to_sign, &logged.signature).is_ok())
         };
         if record.home.as_str() != self.machine.node() || !signatures.iter().all(is_valid) {
             return self.reject(format!("the signatures are not by key {} at its home node", record.name));
