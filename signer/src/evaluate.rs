@@ -20,8 +20,8 @@ use tally_domain::dsse::Envelope;
 use tally_domain::freeze::{FreezeSpec, UnfreezeSpec};
 use tally_domain::reservation::Claimant;
 use tally_domain::{
-    Action, Approval, ApproverName, Charge, Digest, Edition, ExactHsmKeySpec, Intent, KekSpec, KeySpec, Reason,
-    Refusal, Scope, UnixMillis,
+    Action, ActionKind, Approval, ApproverName, Charge, Digest, Edition, ExactHsmKeySpec, Intent, KekSpec, KeySpec,
+    Reason, Refusal, Scope, UnixMillis,
 };
 use tally_policy::{
     APPROVALS_MAX, ApprovalTarget, Approvals, Bundle, Decision, DecisionRequest, InvalidApproval, PolicyAction,
@@ -81,40 +81,47 @@ pub fn evaluate(
 ) -> Result<Option<Evaluation>, Refusal> {
     check_client(intent, bundle)?;
     let tenant_owns_key = key.tenant() == Some(&intent.tenant);
-    let evaluate_as = |action| Ok(Some(evaluate_action(intent, key, approval_input, bundle, now, action)));
-    match intent.action {
-        Action::Sign => {
+    let evaluate_as =
+        |action: PolicyAction<'_>| Ok(Some(evaluate_action(intent, key, approval_input, bundle, now, action)));
+    match intent.action_kind() {
+        ActionKind::Sign
+        | ActionKind::SignBip137
+        | ActionKind::SignTrial
+        | ActionKind::SignJwt
+        | ActionKind::SignTransaction => {
             let decoded = decode_payload(bundle.edition(), intent, key)?;
             crate::ceremony::check_closed(intent, key, bundle)?;
             evaluate_as(PolicyAction::Sign(&decoded.facts))
         }
-        Action::CreateKey => match ImportKey::read(intent, bundle)? {
-            Some(import) => Ok(Some(evaluate_action(intent, key, approval_input, bundle, now, import.policy_action()))),
-            None => evaluate_as(PolicyAction::CreateKey(&KeySpec::from_bytes(&intent.content)?)),
-        },
-        Action::CreateHsmKey => {
+        ActionKind::CreateKey => evaluate_as(PolicyAction::CreateKey(&KeySpec::from_bytes(&intent.content)?)),
+        ActionKind::ImportKey => {
+            evaluate_as(ImportKey::read(intent, bundle)?.ok_or_else(|| Refusal::malformed("action"))?.policy_action())
+        }
+        ActionKind::CreateHsmKey => {
             let malformed = || Refusal::new(Reason::Malformed).with("field", "content");
             let requested =
                 RequestedKey::Signing(ExactHsmKeySpec::from_bytes(&intent.content).map_err(|_| malformed())?);
             requested.check_edition(bundle)?;
             evaluate_as(requested.policy_action())
         }
-        Action::CreateKek => match KekSpec::from_bytes(&intent.content)? {
+        ActionKind::CreateKek => match KekSpec::from_bytes(&intent.content)? {
             KekSpec::Create { home } => evaluate_as(PolicyAction::CreateKek(&home)),
             KekSpec::Change(_) => Err(Refusal::new(Reason::Malformed).with("field", "content")),
         },
-        Action::Freeze => {
+        ActionKind::Freeze => {
             let scope = FreezeSpec::from_bytes(&intent.content)?.scope;
             check_scope_tenant(intent, &scope, tenant_owns_key)?;
             evaluate_as(PolicyAction::Freeze(&scope))
         }
-        Action::Unfreeze => {
+        ActionKind::Unfreeze => {
             let UnfreezeSpec { scope, lifts } = UnfreezeSpec::from_bytes(&intent.content)?;
             check_scope_tenant(intent, &scope, tenant_owns_key)?;
             evaluate_as(PolicyAction::Unfreeze(&scope, &lifts))
         }
-        Action::RetireKey | Action::DestroyKey => evaluate_as(RetirementRequest::read(intent, key)?.policy_action()),
-        Action::RefreshKey | Action::RepairKey | Action::ReshareKey => {
+        ActionKind::RetireKey | ActionKind::DestroyKey => {
+            evaluate_as(RetirementRequest::read(intent, key)?.policy_action())
+        }
+        ActionKind::RefreshKey | ActionKind::RepairKey | ActionKind::ReshareKey => {
             let change = ChangeShares::read(intent, key)?;
             // A request for a past epoch is evaluated too, for `explain` and `replay`.
             if change.is_for_active_epoch() {
@@ -122,46 +129,42 @@ pub fn evaluate(
             }
             evaluate_as(change.policy_action())
         }
-        Action::VetoPolicy => {
+        ActionKind::VetoPolicy => {
             evaluate_as(PolicyAction::VetoPolicy(VetoParams::from_bytes(&intent.content)?.bundle.version))
         }
-        Action::CreateDomain => {
+        ActionKind::CreateDomain => {
             let malformed = || Refusal::new(Reason::Malformed).with("field", "content");
             let spec = DomainSpec::from_bytes(&intent.content).map_err(|_| malformed())?;
             evaluate_as(tokens::creation(&spec))
         }
-        Action::Tokenize
-        | Action::Reveal
-        | Action::SearchToken
-        | Action::ShowToken
-        | Action::SuspendToken
-        | Action::ResumeToken
-        | Action::DeleteToken
-        | Action::TokenizeMany
-        | Action::RevealMany => {
+        ActionKind::Tokenize
+        | ActionKind::Reveal
+        | ActionKind::SearchToken
+        | ActionKind::ShowToken
+        | ActionKind::SuspendToken
+        | ActionKind::ResumeToken
+        | ActionKind::DeleteToken
+        | ActionKind::TokenizeMany
+        | ActionKind::RevealMany
+        | ActionKind::UpdateCard
+        | ActionKind::Forward
+        | ActionKind::Export => {
             if !tenant_owns_key || !key.is_domain() {
                 return Err(Reason::DomainNotFound.into());
             }
             if let Some(action) = CardAction::of(intent).transpose()? {
                 card_actions::check_defined(&action, intent, bundle, now)?;
-                return Ok(Some(evaluate_action(
-                    intent,
-                    key,
-                    approval_input,
-                    bundle,
-                    now,
-                    card_actions::policy_action(&action),
-                )));
+                return evaluate_as(card_actions::policy_action(&action));
             }
             let call = TokenCall::from_bytes(&intent.content)?;
             evaluate_as(PolicyAction::Token(tokens::token_facts(&call)))
         }
-        Action::GenerateDataKey
-        | Action::Wrap
-        | Action::Unwrap
-        | Action::Rewrap
-        | Action::ChangeKek
-        | Action::ChangeDomain => Ok(None),
+        ActionKind::GenerateDataKey
+        | ActionKind::Wrap
+        | ActionKind::Unwrap
+        | ActionKind::Rewrap
+        | ActionKind::ChangeKek
+        | ActionKind::ChangeDomain => Ok(None),
     }
 }
 

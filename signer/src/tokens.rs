@@ -82,7 +82,7 @@ impl DomainView<'_> {
             return Err(Reason::DomainNotFound.into());
         }
         check_is_home(&self.record.home, me, bundle.roster())?;
-        if A::SUPPORTS_APPROVAL && !intent.action.is_administrative() {
+        if A::SUPPORTS_APPROVAL && !intent.action_kind().is_administrative() {
             check_sign_times(intent, now)?;
         } else {
             check_admin_times(intent, bundle, now)?;

@@ -11,10 +11,8 @@ use tally_cli_support::input;
 use tally_cli_support::output::{CommandOutput, Printer, field, merge};
 use tally_cli_support::proof::{ProofFiles, ProofWait};
 use tally_client::{Client, RequestDetails, RequestInfo, RequestReport, RequestState};
-use tally_domain::key::import::ImportParams;
 use tally_domain::outcome::Progress;
-use tally_domain::{Action, ClientId, Reason, RequestId};
-use tally_tokenization::actions::{ExportCall, ForwardCall};
+use tally_domain::{Action, ActionKind, ClientId, Reason, RequestId};
 
 /// The state that nodes report once a request has enough approvals.
 const APPROVED: &str = "approved";
@@ -140,8 +138,7 @@ fn render_cancelled(request: &RequestInfo) -> CommandOutput {
 }
 
 fn is_cancellable(action: &str) -> bool {
-    let exact = [ForwardCall::ACTION, ExportCall::ACTION, ImportParams::ACTION];
-    Action::cancellable_named(action).is_some() || exact.iter().any(|exact| exact.as_str() == action)
+    ActionKind::parse(action).is_some_and(ActionKind::is_cancellable)
 }
 
 /// Describes what `tally request cancel` would do to the request if this client ran it.

@@ -6,11 +6,9 @@ use crate::response::{self, RequestInfo};
 use crate::timeouts::READ;
 use tally_domain::cancel::Cancellation;
 use tally_domain::dsse::Envelope;
-use tally_domain::key::import::ImportParams;
-use tally_domain::{Action, RequestId};
+use tally_domain::{ActionKind, RequestId};
 use tally_proto::v1;
 use tally_proto::v1::signing_service_client::SigningServiceClient;
-use tally_tokenization::actions::{ExportCall, ForwardCall};
 
 impl Client {
     /// Cancels one of this client's own requests, such as one to sign or reveal. Once this succeeds, the request can
@@ -39,11 +37,8 @@ impl Client {
             field: "action",
             want: "only a request of a kind that can require approval can be cancelled",
         };
-        let exact = [ForwardCall::ACTION, ExportCall::ACTION, ImportParams::ACTION]
-            .into_iter()
-            .find(|exact| exact.as_str() == request.action);
-        let named = Action::cancellable_named(&request.action);
-        let action = named.or(exact.map(|exact| exact.category())).ok_or(not_cancellable)?;
+        let action =
+            ActionKind::parse(&request.action).filter(|action| action.is_cancellable()).ok_or(not_cancellable)?;
         let cancellation = Cancellation {
             cluster: profile.cluster.clone(),
             tenant: profile.tenant.clone(),
@@ -51,7 +46,7 @@ impl Client {
             request_id: request.request_id,
             intent_digest: request.intent_digest,
             key: request.key.clone(),
-            action,
+            action: action.category(),
         };
         Ok(cancellation.sign(profile.intent_key()?))
     }

@@ -11,7 +11,7 @@ use tally_domain::facts::currency::Currency;
 use tally_domain::ids::{RecipientName, RouteName};
 use tally_domain::intent::{BadIntent, decode_canonical};
 use tally_domain::token::{CardAmount, CardToken};
-use tally_domain::{Action, ExactAction, Intent, Refusal, RequestId, Subject};
+use tally_domain::{ActionKind, ExactAction, Intent, Refusal, RequestId, Subject};
 use tally_formats::{ExportBody, ForwardBody, UpdateCardBody};
 
 /// Changes the details of a stored card.
@@ -69,17 +69,12 @@ impl CardAction {
     /// # Errors
     /// `MALFORMED`.
     pub fn of(intent: &Intent) -> Option<Result<Self, Refusal>> {
-        // Every intent passes through here, and each mismatch below would build an error.
-        if intent.kind != ExactAction::KIND {
-            return None;
-        }
         let content = |action| intent.exact_content(action).ok();
-        let decoded = if let Some(content) = content(ForwardCall::ACTION) {
-            ForwardCall::from_bytes(&content).map(Self::Forward)
-        } else if let Some(content) = content(UpdateCall::ACTION) {
-            UpdateCall::from_bytes(&content).map(Self::Update)
-        } else {
-            ExportCall::from_bytes(&content(ExportCall::ACTION)?).map(Self::Export)
+        let decoded = match intent.action_kind() {
+            ActionKind::UpdateCard => UpdateCall::from_bytes(&content(UpdateCall::ACTION)?).map(Self::Update),
+            ActionKind::Forward => ForwardCall::from_bytes(&content(ForwardCall::ACTION)?).map(Self::Forward),
+            ActionKind::Export => ExportCall::from_bytes(&content(ExportCall::ACTION)?).map(Self::Export),
+            _ => return None,
         };
         Some(decoded.map_err(Refusal::from))
     }
@@ -87,7 +82,7 @@ impl CardAction {
 
 impl UpdateCall {
     /// The action.
-    pub const ACTION: ExactAction = ExactAction::new("update_card", Action::Tokenize);
+    pub const ACTION: ExactAction = ActionKind::UpdateCard.to_exact();
 
     /// Builds the call.
     pub fn new(token: CardToken, revision: u32, details: Digest) -> Self {
@@ -113,7 +108,7 @@ impl UpdateCall {
 
 impl ForwardCall {
     /// The action.
-    pub const ACTION: ExactAction = ExactAction::new("forward", Action::Reveal);
+    pub const ACTION: ExactAction = ActionKind::Forward.to_exact();
 
     /// Builds a call that uses its own request ID as the idempotency key.
     pub fn new(token: CardToken, route: RouteName, amount: Option<CardAmount>, values: Digest) -> Self {
@@ -161,7 +156,7 @@ impl ForwardCall {
 
 impl ExportCall {
     /// The action.
-    pub const ACTION: ExactAction = ExactAction::new("export", Action::Reveal);
+    pub const ACTION: ExactAction = ActionKind::Export.to_exact();
 
     /// Builds the call.
     pub fn new(recipient: RecipientName, rows_max: u32) -> Self {

@@ -154,7 +154,7 @@ impl RuleAction {
 mod tests {
     use super::*;
     use crate::bundle::vocabulary::SCHEMA;
-    use tally_domain::Action;
+    use tally_domain::ActionKind;
 
     #[test]
     fn the_table_agrees_with_the_schema() {
@@ -173,17 +173,19 @@ mod tests {
 
     #[test]
     fn an_action_is_cancellable_exactly_if_it_may_await_approval() {
-        for action in (0..256).filter_map(Action::from_number) {
-            let name = match action {
-                Action::CreateHsmKey => "create_key",
-                Action::CreateDomain | Action::ChangeDomain => "manage_domain",
-                other => other.as_str(),
+        for action in ActionKind::ALL {
+            let timing_of = |name| built_in(name).unwrap_or_else(|| panic!("{name} has no row")).timing;
+            let timing = match action {
+                ActionKind::SignTransaction => timing_of("sign"),
+                ActionKind::CreateHsmKey => timing_of("create_key"),
+                ActionKind::CreateDomain | ActionKind::ChangeDomain => timing_of("manage_domain"),
+                ActionKind::TokenizeMany | ActionKind::RevealMany => Timing::Immediate,
+                other => timing_of(other.as_str()),
             };
-            let timing = built_in(name).map_or(Timing::Immediate, |row| row.timing);
             assert_eq!(timing != Timing::Immediate, action.is_cancellable(), "{action:?}");
             assert_eq!(
                 timing == Timing::MayAwaitApprovalSince(Edition::Three),
-                action.is_administrative(),
+                action.is_administrative() && !ActionKind::EXACT.contains(action),
                 "{action:?}"
             );
         }

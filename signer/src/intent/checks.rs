@@ -39,7 +39,7 @@ pub fn check_sign_times(intent: &Intent, now: UnixMillis) -> Result<(), Refusal>
 /// Like [`check_sign_times`] for an administrative request under edition 3, which may need approval. Like
 /// [`check_times`] for any other.
 pub(crate) fn check_admin_times(intent: &Intent, bundle: &Bundle, now: UnixMillis) -> Result<(), Refusal> {
-    let may_wait = intent.action.is_administrative() && bundle.edition() >= Edition::Three;
+    let may_wait = intent.action_kind().is_administrative() && bundle.edition() >= Edition::Three;
     if may_wait { check_sign_times(intent, now) } else { check_times(intent, now) }
 }
 

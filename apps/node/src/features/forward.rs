@@ -28,7 +28,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::reason::Class;
-use tally_domain::{ExactReason, Intent, Reason, Refusal, Subject};
+use tally_domain::{ActionKind, ExactReason, Intent, Reason, Refusal, Subject};
 use tally_ports::store::tokens::TokenRow;
 use tally_proto::v1;
 use tally_routes::Route;
@@ -177,7 +177,7 @@ impl Work for Forward {
         result: &[u8],
     ) -> Result<Option<Self::Response>, Refusal> {
         // Another node may have the provisional result of an approved forward, and must not report it as in doubt.
-        if !ctx.is_home_of(intent) || intent.exact_content(ForwardCall::ACTION).is_err() {
+        if !ctx.is_home_of(intent) || intent.action_kind() != ActionKind::Forward {
             return Ok(None);
         }
         StoredResult::from_bytes(result)?.into_response().map(Some)

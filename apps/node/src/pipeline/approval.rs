@@ -19,13 +19,14 @@ use crate::pipeline::request::{self, decisions, tenants};
 use crate::pipeline::state::Pipeline;
 use crate::pipeline::state::approvals::RequestName;
 use crate::state::disk::commit;
+use crate::telemetry::causes::tampered;
 use prost::Message as _;
 use std::sync::Arc;
 use tally_audit::event::{EventBody, IntentSender};
 use tally_domain::approval::ExtendedWindow;
 use tally_domain::dsse::Envelope;
-use tally_domain::key::change::ShareChange;
-use tally_domain::key::end::{KeyRetirement, RetirementCertificate};
+use tally_domain::intent::Pending;
+use tally_domain::key::end::RetirementCertificate;
 use tally_domain::{Action, Approval, Edition, NodeName, Quorum, Reason, Refusal, RequestId, Tenant, UnixMillis};
 use tally_ports::store::{ApprovalRow, PendingApprovalRow, RequestRow, RequestState, WriteBatch};
 use tally_signer::administration::AdminRequest;
@@ -109,24 +110,34 @@ pub async fn decode(ctx: &Arc<Pipeline>, verified: VerifiedIntent, peer: &NodeNa
     if let Some(operation) = ImportKey::read(verified.intent(), &ctx.bundle())? {
         return Ok(DecodedRequest::Import(Box::new(verified), Box::new(operation)));
     }
-    if verified.intent().action.is_administrative() {
-        return administration::decode(ctx, verified).await;
-    }
     let name = verified.intent().key.clone();
-    if ShareChange::ACTIONS.contains(&verified.intent().action) {
-        request::fetch_key_record(ctx, &name).await;
-        let operation = ctx.with_key(&name, |key| ChangeShares::read(verified.intent(), key))?;
-        let votes = u32::try_from(Quorum::for_roster(ctx.bundle().roster()).votes()).unwrap_or(u32::MAX);
-        return Ok(DecodedRequest::Shares(Box::new(verified), Box::new(operation), votes));
-    }
-    if KeyRetirement::from_action(verified.intent().action).is_some() {
-        if ctx.hsm_keys.get(&name).is_none() {
+    match verified.intent().action_kind().pending() {
+        Pending::Administration | Pending::ChangeAtHome => administration::decode(ctx, verified).await,
+        Pending::NewShares => {
             request::fetch_key_record(ctx, &name).await;
+            let operation = ctx.with_key(&name, |key| ChangeShares::read(verified.intent(), key))?;
+            let votes = u32::try_from(Quorum::for_roster(ctx.bundle().roster()).votes()).unwrap_or(u32::MAX);
+            Ok(DecodedRequest::Shares(Box::new(verified), Box::new(operation), votes))
         }
-        let operation = ctx.with_key(&name, |key| RetirementRequest::read(verified.intent(), key))?;
-        let votes = u32::try_from(RetirementCertificate::votes_needed(ctx.bundle().roster())).unwrap_or(u32::MAX);
-        return Ok(DecodedRequest::KeyRetirement(Box::new(verified), operation, votes));
+        Pending::Retirement => {
+            if ctx.hsm_keys.get(&name).is_none() {
+                request::fetch_key_record(ctx, &name).await;
+            }
+            let operation = ctx.with_key(&name, |key| RetirementRequest::read(verified.intent(), key))?;
+            let votes = u32::try_from(RetirementCertificate::votes_needed(ctx.bundle().roster())).unwrap_or(u32::MAX);
+            Ok(DecodedRequest::KeyRetirement(Box::new(verified), operation, votes))
+        }
+        Pending::KeyUse | Pending::Never => decode_key_use(ctx, verified, peer).await,
     }
+}
+
+/// Decodes a request to sign or a request to a token domain, depending on its key. Refuses any other action.
+async fn decode_key_use(
+    ctx: &Arc<Pipeline>,
+    verified: VerifiedIntent,
+    peer: &NodeName,
+) -> Result<DecodedRequest, Refusal> {
+    let name = verified.intent().key.clone();
     if let Some(entry) = ctx.hsm_keys.get(&name) {
         if entry.is_domain() {
             if entry.record.tenant != verified.intent().tenant {
@@ -147,7 +158,7 @@ pub async fn decode(ctx: &Arc<Pipeline>, verified: VerifiedIntent, peer: &NodeNa
 /// # Errors
 /// `TAMPERED` when a stored row cannot be decoded; as [`decode`].
 pub async fn decode_row(ctx: &Arc<Pipeline>, row: &PendingApprovalRow) -> Result<DecodedRequest, Refusal> {
-    let envelope = Envelope::decode(row.intent.as_slice()).map_err(|_| Reason::Tampered)?;
+    let envelope = Envelope::decode(row.intent.as_slice()).map_err(tampered("an intent"))?;
     let verified =
         request::content::verify_with_content(ctx, envelope, &IntentSender::Peer(row.leader.clone())).await?;
     decode(ctx, verified, &row.leader).await

@@ -12,7 +12,7 @@ mod payload;
 mod results;
 pub mod tenants;
 
-pub use exact::{card_action_intent, exact_intent, stored_intent};
+pub use exact::{card_action_intent, exact_intent, may_have_exact_name, stored_intent};
 pub use offload::{is_large_row, offload, offload_for_row, offload_if};
 pub use payload::full_result;
 pub use results::store_result;

@@ -23,7 +23,7 @@ pub struct Call {
 }
 
 impl Call {
-    /// Verifies the caller's intent, which must be for `action`.
+    /// Verifies the caller's intent, which must have the category `action`. Admission checks the exact action.
     ///
     /// # Errors
     /// As [`decisions::verify_intent`]; `MALFORMED`. The refusal is logged.

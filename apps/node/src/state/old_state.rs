@@ -2,10 +2,11 @@
 //! and HSM keys. Peers show that a store is old by its audit log, and the backup directory by its generation.
 
 use super::{Core, restore_fence};
+use crate::telemetry::causes::tampered;
 use parking_lot::{RwLock, RwLockReadGuard};
 use prost::Message as _;
 use std::sync::atomic::{AtomicBool, Ordering};
-use tally_domain::{Action, ExactReason, Intent, NodeName, Reason, Refusal, UnixMillis};
+use tally_domain::{ActionKind, ExactReason, Intent, NodeName, Refusal, UnixMillis};
 use tally_ports::store::Store;
 
 /// What the node must remember about restores. The time of a restore only identifies it, so no clock has to be right.
@@ -55,7 +56,7 @@ pub struct OldState {
 impl OldState {
     pub(super) fn load(store: &dyn Store, node: &NodeName) -> Result<Self, Refusal> {
         let stored = restore_fence::own_record(store, node)?.restore_notes;
-        let notes = RestoreNotes::decode(stored.as_slice()).map_err(|_| Reason::Tampered)?;
+        let notes = RestoreNotes::decode(stored.as_slice()).map_err(tampered("the restore notes"))?;
         Ok(Self { notes: notes.into(), update_lock: tokio::sync::Mutex::default(), is_compared: false.into() })
     }
 
@@ -115,8 +116,10 @@ pub fn check_intent(ctx: &Core, intent: &Intent) -> Result<(), Refusal> {
     let Err(refusal) = check_serves(ctx) else { return Ok(()) };
     let is_home =
         ctx.hsm_keys.get_for_tenant(&intent.tenant, &intent.key).is_some_and(|key| key.record.home == *ctx.name());
-    let is_control =
-        matches!(intent.action, Action::Freeze | Action::Unfreeze | Action::RetireKey | Action::VetoPolicy);
+    let is_control = matches!(
+        intent.action_kind(),
+        ActionKind::Freeze | ActionKind::Unfreeze | ActionKind::RetireKey | ActionKind::VetoPolicy
+    );
     if is_home && !is_control { Err(refusal) } else { Ok(()) }
 }
 

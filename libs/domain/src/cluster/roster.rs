@@ -6,7 +6,7 @@ use crate::cluster::boot::BootCertCache;
 use crate::cluster::quorum::{Quorum, Tolerance};
 use crate::crypto::dsse::{Envelope, VerifyingKey};
 use crate::request::cancel::{BadCancellation, CANCELLATION_TYPE, Cancellation};
-use crate::request::intent::{self, Action, BadIntent, Intent};
+use crate::request::intent::{self, ActionKind, BadIntent, Intent};
 use crate::request::passkey::{Passkey, SignatureWeight};
 
 /// Group whose clients may read logs, which show every tenant's requests, and see rules.
@@ -134,9 +134,9 @@ impl RosterClient {
         let intent = Intent::read_unverified(envelope)?;
         // A console can make a passkey sign anything, so one console is enough only for an action that stops something.
         // An unfreeze is permissive, and needs as many consoles as an approval (`docs/adr/0051`).
-        let is_accepted = match intent.action {
-            Action::Freeze | Action::VetoPolicy => true,
-            Action::Unfreeze => passkey.rules.allows_unfreeze() && weight == SignatureWeight::Full,
+        let is_accepted = match intent.action_kind() {
+            ActionKind::Freeze | ActionKind::VetoPolicy => true,
+            ActionKind::Unfreeze => passkey.rules.allows_unfreeze() && weight == SignatureWeight::Full,
             _ => false,
         };
         if is_accepted { Ok(intent) } else { Err(BadIntent::Signature) }

@@ -4,10 +4,12 @@
 //! again must give the same bytes. prost drops unknown fields silently; this comparison refuses them (S-2.2 step 1).
 //! The body has no map and no float, so it has one encoding.
 
+mod actions;
 mod content;
 mod exact;
 mod kinds;
 
+pub use actions::{ActionKind, Effect, FreezeCheck, Pending};
 pub use content::{PayloadKind, WalletKind};
 pub use exact::ExactAction;
 pub use kinds::{Action, ContentKind};
@@ -42,7 +44,7 @@ pub struct Intent {
     pub tenant: Tenant,
     /// The client that signed the intent.
     pub client: ClientId,
-    /// The requested operation.
+    /// The category of the requested operation. [`Intent::action_kind`] returns the operation itself.
     pub action: Action,
     /// Name of the key that the action is about.
     pub key: KeyName,

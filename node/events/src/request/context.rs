@@ -12,7 +12,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use tally_audit::event::{EventBody, IntentSender};
 use tally_domain::facts::Facts;
-use tally_domain::key::import::ImportParams;
+use tally_domain::intent::Effect;
 use tally_domain::{Action, ContentKind, Digest, ExactReason, Intent, Refusal, RequestId, Tenant, UnixMillis};
 use tally_policy::{Bundle, Payout, payouts, side_effects, summary};
 use tally_tokenization::actions::CardAction;
@@ -112,8 +112,11 @@ impl ContextCache {
             is_complete &= content.is_some();
             data.extend(members(content.unwrap_or_default()));
         }
-        if received.as_ref().is_some_and(|received| ImportParams::of(&received.intent).is_some()) {
-            data.insert("action".into(), ImportParams::ACTION.as_str().into());
+        // Every signing request is `sign`, and a card action is named together with its facts.
+        if let Some(action) = received.as_ref().map(|received| received.intent.action_kind())
+            && !matches!(action.effect(), Effect::Signs | Effect::UsesCards)
+        {
+            data.insert("action".into(), action.as_str().into());
         }
         let card_action = received.as_ref().and_then(|received| CardAction::of(&received.intent)?.ok());
         data.extend(card_action.iter().flat_map(|action| members(card_action_fields(action))));

@@ -2,6 +2,7 @@
 
 use tally_domain::facts::Facts;
 use tally_domain::freeze::{FreezeSpec, UnfreezeSpec};
+use tally_domain::intent::Effect;
 use tally_domain::{Action, ExactNetwork, Intent, PayloadKind, Scope};
 use tally_policy::{Payout, SideEffects};
 use tally_tokenization::actions::CardAction;
@@ -32,23 +33,16 @@ impl RequestKind {
     }
 
     fn of(intent: &Intent) -> Self {
-        use Action as A;
-        match intent.action {
-            A::Sign if intent.payload_kind().is_ok_and(is_message) => Self::Other,
-            A::Sign => Self::Payment,
-            A::Reveal => match CardAction::of(intent) {
+        match intent.action_kind().effect() {
+            Effect::Signs if intent.payload_kind().is_ok_and(is_message) => Self::Other,
+            Effect::Signs => Self::Payment,
+            Effect::UsesCards => match CardAction::of(intent) {
                 Some(Ok(CardAction::Forward(_))) => Self::Payment,
                 Some(Ok(CardAction::Export(_))) => Self::Administration,
-                _ => Self::Other,
+                Some(Ok(CardAction::Update(_)) | Err(_)) | None => Self::Other,
             },
-            A::CreateKey | A::CreateHsmKey | A::CreateKek | A::ChangeKek | A::CreateDomain | A::ChangeDomain => {
-                Self::Administration
-            }
-            A::RetireKey | A::DestroyKey | A::RefreshKey | A::RepairKey | A::ReshareKey => Self::Administration,
-            A::Freeze | A::Unfreeze | A::VetoPolicy => Self::Administration,
-            A::GenerateDataKey | A::Wrap | A::Unwrap | A::Rewrap => Self::Other,
-            A::Tokenize | A::TokenizeMany | A::RevealMany | A::SearchToken | A::ShowToken => Self::Other,
-            A::DeleteToken | A::SuspendToken | A::ResumeToken => Self::Other,
+            Effect::Manages => Self::Administration,
+            Effect::Wraps | Effect::HandlesTokens => Self::Other,
         }
     }
 }

@@ -14,7 +14,8 @@ use tally_domain::Edition;
 /// action. Such a rule may read context fields that a later action lacks. Evaluation then fails, which denies the
 /// request.
 pub(super) fn is_valid_for_other_actions(policy: &Policy, schema: &Schema) -> bool {
-    [Edition::One, Edition::Two].into_iter().filter_map(|edition| without_later_actions(policy, edition)).any(|set| {
+    let earlier_editions = (1..Edition::NEWEST.number()).filter_map(Edition::from_number);
+    earlier_editions.filter_map(|edition| without_later_actions(policy, edition)).any(|set| {
         Validator::new(schema.clone()).validate(&set, ValidationMode::Strict).validation_passed_without_warnings()
     })
 }

@@ -9,9 +9,10 @@ use crate::pipeline::request::administration::with_state;
 use crate::pipeline::request::content;
 use std::sync::Arc;
 use tally_audit::event::BucketSnapshot;
+use tally_domain::intent::FreezeCheck;
 use tally_domain::key::end::KeyRetirement;
-use tally_domain::{Action, Charge, ClusterId, Intent, Reason, Refusal, UnixMillis};
-use tally_policy::{ApprovalRequirement, Bundle, Decision, Denial, SignedBundle, Trust};
+use tally_domain::{ActionKind, Charge, ClusterId, Intent, Reason, Refusal, UnixMillis};
+use tally_policy::{ApprovalRequirement, Bundle, Decision, DecisionKind, Denial, SignedBundle, Trust};
 use tally_ports::store::NamedBucket;
 use tally_proto::v1;
 use tally_signer::admit::NO_RULE;
@@ -81,7 +82,7 @@ pub fn simulate(
             if let Some(blocked) = limits::usage::blocked(ctx, &counted, at) {
                 out.errors.push(blocked.to_string());
                 if matches!(evaluation.decision, Decision::Permit { .. }) {
-                    out.verdict = "deny".into();
+                    out.verdict = DecisionKind::Deny.as_str().into();
                     out.reason = Reason::ClockSkew.as_str().into();
                 }
             }
@@ -90,7 +91,7 @@ pub fn simulate(
         Err(refused) => Ok(v1::Judgement {
             bundle: bundle.digest().0.to_vec(),
             version: bundle.version(),
-            verdict: "deny".into(),
+            verdict: DecisionKind::Deny.as_str().into(),
             reason: refused.reason.as_str().into(),
             errors: refusal_details(&refused),
             ..v1::Judgement::default()
@@ -109,19 +110,15 @@ fn refusal_details(refused: &Refusal) -> Vec<String> {
 /// policy has permitted the request for key creation.
 fn check_freezes(ctx: &BundleContext, intent: &Intent, evaluation: Option<&Evaluation>) -> Result<(), Refusal> {
     let freeze_ledger = ctx.freezes.ledger();
-    match intent.action {
-        Action::Freeze | Action::Unfreeze | Action::VetoPolicy | Action::RetireKey => Ok(()),
-        Action::RefreshKey | Action::RepairKey | Action::ReshareKey => {
-            tally_signer::shares::check_freezes(intent, &freeze_ledger)
-        }
-        Action::DestroyKey => check_key_state(KeyRetirement::Destroy, &intent.key, &freeze_ledger),
-        Action::CreateKey | Action::CreateHsmKey | Action::CreateKek | Action::CreateDomain => {
-            match evaluation.map(|evaluation| &evaluation.decision) {
-                Some(Decision::Permit { .. } | Decision::NeedsApproval(_)) => freeze_ledger.check_key_creation(),
-                Some(Decision::Deny(_)) | None => Ok(()),
-            }
-        }
-        _ => freeze_ledger.check(&intent.key),
+    match intent.action_kind().freeze_check() {
+        FreezeCheck::Exempt => Ok(()),
+        FreezeCheck::Key => freeze_ledger.check(&intent.key),
+        FreezeCheck::Creation => match evaluation.map(|evaluation| &evaluation.decision) {
+            Some(Decision::Permit { .. } | Decision::NeedsApproval(_)) => freeze_ledger.check_key_creation(),
+            Some(Decision::Deny(_)) | None => Ok(()),
+        },
+        FreezeCheck::NewShares => tally_signer::shares::check_freezes(intent, &freeze_ledger),
+        FreezeCheck::Destruction => check_key_state(KeyRetirement::Destroy, &intent.key, &freeze_ledger),
     }
 }
 
@@ -138,7 +135,7 @@ pub fn evaluation(
 ) -> Result<Option<Evaluation>, Refusal> {
     let with_content = content::intent_with_content(ctx, intent, &intent.client)?;
     let intent = with_content.as_ref().unwrap_or(intent);
-    let needs_state = matches!(intent.action, Action::ChangeKek | Action::ChangeDomain);
+    let needs_state = matches!(intent.action_kind(), ActionKind::ChangeKek | ActionKind::ChangeDomain);
     if needs_state && bundle.edition() >= tally_domain::Edition::Three {
         return with_state(ctx, intent, |state| {
             evaluate_administration(intent, state, approvals, bundle, now).map(Some)
@@ -157,14 +154,14 @@ pub fn evaluation_to_proto(
 ) -> v1::Judgement {
     let (mut verdict, mut reason) = verdict_and_reason(&evaluation.decision);
     let is_exhausted = usage.is_some_and(|buckets| buckets.iter().any(|bucket| bucket.available_at.is_some()));
-    if is_exhausted && verdict == "permit" {
-        verdict = "deny";
+    if is_exhausted && verdict == DecisionKind::Permit {
+        verdict = DecisionKind::Deny;
         reason = Some(Reason::VelocityLimit);
     }
     let mut out = v1::Judgement {
         bundle: bundle.digest().0.to_vec(),
         version: bundle.version(),
-        verdict: verdict.into(),
+        verdict: verdict.as_str().into(),
         reason: reason.map(|r| r.as_str().into()).unwrap_or_default(),
         facts: evaluation.summary.clone(),
         ..v1::Judgement::default()
@@ -224,11 +221,11 @@ pub fn charge_to_proto(bundle: Option<&Bundle>, named: &[NamedBucket], charge: &
 }
 
 /// A decision as verdict and reason.
-pub fn verdict_and_reason(decision: &Decision) -> (&'static str, Option<Reason>) {
+pub fn verdict_and_reason(decision: &Decision) -> (DecisionKind, Option<Reason>) {
     match decision {
-        Decision::Permit { .. } => ("permit", None),
-        Decision::NeedsApproval(_) => ("needs-approval", Some(Reason::ApprovalsRequired)),
-        Decision::Deny(denied) => ("deny", Some(denied.reason)),
+        Decision::Permit { .. } => (DecisionKind::Permit, None),
+        Decision::NeedsApproval(_) => (DecisionKind::NeedsApproval, Some(Reason::ApprovalsRequired)),
+        Decision::Deny(denied) => (DecisionKind::Deny, Some(denied.reason)),
     }
 }
 

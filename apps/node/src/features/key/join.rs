@@ -6,11 +6,11 @@ use crate::features::key::replacement::{self, NameUse};
 use crate::features::key::{self, CreateKey, KeyContext, KeySource};
 use crate::net::{deadline, wire};
 use crate::pipeline::{self, Request};
+use crate::telemetry::causes::tampered;
 use prost::Message as _;
 use std::sync::Arc;
 use tally_domain::key::KeyState;
-use tally_domain::key::import::ImportParams;
-use tally_domain::{NodeName, Reason, Refusal};
+use tally_domain::{ActionKind, NodeName, Reason, Refusal};
 use tally_proto::v1;
 use tally_signer::admit::VerifiedIntent;
 use tally_signer::request::ClearedPermit;
@@ -32,7 +32,7 @@ pub async fn propose_key(
     }
     let request = request.with_approvals(proposal.approvals)?;
     let session = (proposal.session.as_slice(), proposal.participants.as_slice());
-    if ImportParams::of(request.verified.intent()).is_none() {
+    if request.verified.intent().action_kind() != ActionKind::ImportKey {
         let permit = pipeline::join(ctx, &request, key::admit).await?;
         return start_session(ctx, session, permit, CreateKey, guard);
     }
@@ -88,7 +88,7 @@ pub fn fetch_key(ctx: &KeyContext, request: &v1::FetchKeyRequest) -> Result<v1::
     let active = ctx.keys.get(&name).is_some_and(|entry| entry.state == KeyState::Active);
     let bytes = row.certificate.filter(|_| active).ok_or_else(|| replacement::not_active(ctx, &name))?;
     let certificate =
-        tally_domain::key::KeyCertificate::decode(bytes.as_slice()).map_err(|_| Refusal::from(Reason::Tampered))?;
+        tally_domain::key::KeyCertificate::decode(bytes.as_slice()).map_err(tampered("a key's certificate"))?;
     Ok(v1::FetchKeyResponse {
         certificate: certificate.signed_records.iter().map(wire::signed_message_to_proto).collect(),
     })

@@ -12,7 +12,7 @@ use crate::pipeline::{self, Admitted, Call, LogPermit, RunningRequest, Work};
 use prost::Message as _;
 use std::sync::Arc;
 use std::time::Duration;
-use tally_domain::{ExactReason, Intent, Reason, Refusal};
+use tally_domain::{ActionKind, ExactReason, Intent, Reason, Refusal};
 use tally_ports::store::Write;
 use tally_ports::store::tokens::{ResealedCard, TokenRow, VaultWrite};
 use tally_proto::v1;
@@ -113,7 +113,7 @@ impl Work for Update {
     /// The work does not run again, so a repeated intent cannot bring back a CVV that has been used.
     fn response_for_retry(_: &VaultContext, intent: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
         // The result of another action in the same category is not a response to an update.
-        Ok(intent.exact_content(UpdateCall::ACTION).is_ok().then(|| result.to_vec()))
+        Ok((intent.action_kind() == ActionKind::UpdateCard).then(|| result.to_vec()))
     }
 
     async fn work(

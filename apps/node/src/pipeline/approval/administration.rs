@@ -9,6 +9,7 @@ use std::sync::Arc;
 use tally_domain::cancel::Cancellation;
 use tally_domain::dsse::{Envelope, content_digest};
 use tally_domain::freeze::UnfreezeSpec;
+use tally_domain::intent::Pending;
 use tally_domain::key::KeyRecord;
 use tally_domain::{Action, Digest, HsmKeyRecord, KeyName, NodeName, Refusal};
 use tally_ports::store::PendingApprovalRow;
@@ -23,14 +24,10 @@ pub(super) async fn decode(ctx: &Arc<Pipeline>, verified: VerifiedIntent) -> Res
         request::fetch_key_record(ctx, &intent.key).await;
     }
     let request = request::administration::read(ctx, intent)?;
-    let nodes = if is_for_home_node(intent.action) { 1 } else { ctx.bundle().roster().majority() };
+    let is_for_home_node = intent.action_kind().pending() == Pending::ChangeAtHome;
+    let nodes = if is_for_home_node { 1 } else { ctx.bundle().roster().majority() };
     let nodes = u32::try_from(nodes).unwrap_or(u32::MAX);
     Ok(DecodedRequest::Administration(Box::new(verified), Box::new(request), nodes))
-}
-
-/// Whether the key's home node carries the action out alone.
-pub(super) fn is_for_home_node(action: Action) -> bool {
-    matches!(action, Action::ChangeKek | Action::ChangeDomain)
 }
 
 /// Whether this node is the home node of an HSM key. Only that node answers a repeated request for the key.

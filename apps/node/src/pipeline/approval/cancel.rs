@@ -11,6 +11,7 @@ use crate::pipeline::state::Pipeline;
 use crate::pipeline::state::approvals::RequestName;
 use crate::state::disk::{CommitError, write};
 use crate::state::restore_fence;
+use crate::telemetry::causes::tampered;
 use crate::timings::timings;
 use futures_util::future::join_all;
 use prost::Message as _;
@@ -19,16 +20,17 @@ use std::sync::Arc;
 use tally_audit::event::EventBody;
 use tally_domain::cancel::{BadCancellation, Cancellation};
 use tally_domain::dsse::Envelope;
-use tally_domain::key::change::{ShareChange, join_names};
-use tally_domain::key::end::{KeyRetirement, RetirementCertificate};
+use tally_domain::intent::Pending;
+use tally_domain::key::change::join_names;
+use tally_domain::key::end::RetirementCertificate;
+use tally_domain::roster::Roster;
 use tally_domain::{
-    Action, ClientId, Edition, Epoch, NodeName, Quorum, Reason, Refusal, RequestId, Tenant, UnixMillis,
+    Action, ActionKind, ClientId, Edition, Epoch, NodeName, Quorum, Reason, Refusal, RequestId, Tenant, UnixMillis,
 };
 use tally_ports::store::{
     ApprovalWrite, AttemptState, CancellationRow, Conflict, RequestState, ReserveId, StoreError, Write, WriteBatch,
 };
 use tally_proto::v1;
-use tally_tokenization::actions::ForwardCall;
 
 /// The metadata entry of the error that carries [`CancelResponse::Restored`]. A leader of 0.3.0 counts an error as no
 /// answer, whereas it would take any response for a promise or a release.
@@ -169,7 +171,7 @@ pub async fn on_cancellation(
 pub fn announcement(ctx: &Pipeline, name: &RequestName) -> Result<Option<v1::AnnounceApprovalRequest>, Refusal> {
     let stored = ctx.store.cancellation(&name.0, &name.1)?;
     let Some(row) = stored else { return Ok(None) };
-    let envelope = Envelope::decode(row.envelope.as_slice()).map_err(|_| Reason::Tampered)?;
+    let envelope = Envelope::decode(row.envelope.as_slice()).map_err(tampered("a cancellation"))?;
     Ok(Some(build_announcement(&envelope)))
 }
 
@@ -283,11 +285,11 @@ fn check_not_forwarded_before_restore(ctx: &Pipeline, cancellation: &Cancellatio
     let tenant = &cancellation.tenant;
     let request = cancellation.request_id;
     let is_home = ctx.hsm_keys.get(&cancellation.key).is_some_and(|key| key.record.home == *ctx.name());
-    if !is_home || cancellation.action != ForwardCall::ACTION.category() || ctx.bundle().edition() < Edition::Three {
+    if !is_home || cancellation.action != ActionKind::Forward.category() || ctx.bundle().edition() < Edition::Three {
         return Ok(());
     }
     let not_before = match request::card_action_intent(ctx, tenant, request)? {
-        Some(intent) if intent.exact_content(ForwardCall::ACTION).is_ok() => intent.not_before,
+        Some(intent) if intent.action_kind() == ActionKind::Forward => intent.not_before,
         Some(_) => return Ok(()),
         None if ctx.store.pending_approval(tenant, &request)?.is_some() => return Ok(()),
         // A cancellation has no time, so an unknown request may be of any age.
@@ -319,16 +321,16 @@ fn write_batch(ctx: &Pipeline, envelope: &Envelope, cancellation: &Cancellation)
 /// The nodes that could release a part of the result, and how many of them must promise not to, so that there can be no
 /// result.
 async fn executing_nodes(ctx: &Arc<Pipeline>, cancellation: &Cancellation) -> Result<(Vec<NodeName>, usize), Refusal> {
-    if cancellation.action.is_administrative() && !administration::is_for_home_node(cancellation.action) {
-        return Ok(administration::voters(ctx, cancellation.action));
-    }
-    let holders = key_holders(ctx, cancellation).await?;
-    let bundle = ctx.bundle();
-    let votes = match KeyRetirement::from_action(cancellation.action) {
-        Some(_) => RetirementCertificate::votes_needed(bundle.roster()),
-        None if ShareChange::ACTIONS.contains(&cancellation.action) => Quorum::for_roster(bundle.roster()).votes(),
-        None => return Ok(holders),
+    let votes_needed: fn(&Roster) -> usize = match ActionKind::of_category(cancellation.action).pending() {
+        Pending::Administration => return Ok(administration::voters(ctx, cancellation.action)),
+        Pending::KeyUse | Pending::ChangeAtHome | Pending::Never => return key_holders(ctx, cancellation).await,
+        Pending::Retirement => RetirementCertificate::votes_needed,
+        Pending::NewShares => |roster| Quorum::for_roster(roster).votes(),
     };
+    // All nodes vote, but the key must exist.
+    key_holders(ctx, cancellation).await?;
+    let bundle = ctx.bundle();
+    let votes = votes_needed(bundle.roster());
     let all: Vec<_> = bundle.roster().nodes.iter().map(|n| n.name.clone()).collect();
     let blocking_count = all.len().saturating_sub(votes) + 1;
     // A faulty node may promise and still vote.

@@ -9,13 +9,13 @@ use crate::pipeline::approval::{administration, cancel};
 use crate::pipeline::request;
 use crate::pipeline::state::Pipeline;
 use crate::pipeline::state::approvals::RequestName;
+use crate::telemetry::causes::tampered;
 use crate::timings::timings;
 use prost::Message as _;
 use std::sync::Arc;
 use tally_audit::event::IntentSender;
 use tally_domain::dsse::Envelope;
-use tally_domain::key::change::ShareChange;
-use tally_domain::key::end::KeyRetirement;
+use tally_domain::intent::Pending;
 use tally_domain::{NodeName, Reason, Refusal};
 use tally_ports::store::{PendingApprovalRow, RequestState};
 use tally_proto::v1;
@@ -129,7 +129,7 @@ fn announcement(ctx: &Pipeline, name: &RequestName) -> Result<Option<v1::Announc
         return Ok(Some(cancelled));
     }
     let Some(row) = pending_row(ctx, &name.0, name.1)? else { return Ok(None) };
-    let intent = Envelope::decode(row.intent.as_slice()).map_err(|_| Reason::Tampered)?;
+    let intent = Envelope::decode(row.intent.as_slice()).map_err(tampered("an intent"))?;
     let mut rows = stored_approvals(ctx, &name.0, name.1)?;
     // A rejection is final: send it first, so that approvals cannot crowd it out.
     rows.sort_by_key(|row| std::cmp::Reverse(row.verdict.number()));
@@ -164,16 +164,17 @@ pub async fn on_announcement(
     tracing::Span::current().record("request", intent.request_id.to_string());
     admit::check_window_times(intent, &ctx.bundle(), now())?;
     if let Some(result) = request::stored_result(ctx, &verified)? {
-        // Only the home node knows the result of a card request, or of a change to a KEK or a token domain.
-        let is_from_home = match intent.action {
-            action if action.is_administrative() => administration::is_for_home_node(action),
-            _ => ctx.hsm_keys.get(&intent.key).is_some_and(|key| key.is_domain()),
+        let is_home = administration::is_home(ctx, &intent.key);
+        let is_domain = ctx.hsm_keys.get(&intent.key).is_some_and(|key| key.is_domain());
+        let sends_result = match intent.action_kind().pending() {
+            Pending::Administration => true,
+            // Only the home node knows the result of a change to a KEK or a token domain, or of a card request.
+            Pending::ChangeAtHome => is_home,
+            Pending::KeyUse | Pending::Never => is_home || !is_domain,
+            // The peer learns of these from the quorum certificate.
+            Pending::Retirement | Pending::NewShares => false,
         };
-        let has_other_home = is_from_home && !administration::is_home(ctx, &intent.key);
-        // The peer learns of a key's retirement, destruction or new shares from the quorum certificate.
-        let is_certified =
-            KeyRetirement::from_action(intent.action).is_some() || ShareChange::ACTIONS.contains(&intent.action);
-        let result = if has_other_home || is_certified { Vec::new() } else { result };
+        let result = if sends_result { result } else { Vec::new() };
         return Ok((v1::AnnounceApprovalResponse { result, ..Default::default() }, None));
     }
     let name = (intent.tenant.clone(), intent.request_id);

@@ -7,7 +7,7 @@ use crate::pipeline::state::Pipeline;
 use crate::pipeline::state::approvals::SigningFailure;
 use std::sync::Arc;
 use tally_domain::approval::Verdict;
-use tally_domain::{Action, Approval, Edition, Reason, Refusal, Tenant, passkey};
+use tally_domain::{Approval, Edition, Reason, Refusal, Tenant, passkey};
 use tally_policy::{ApprovalPath, ApprovalRequirement, Quorum};
 use tally_ports::store::{ApprovalRow, PendingApprovalRow};
 use tally_proto::v1;
@@ -158,7 +158,7 @@ pub async fn with_approvals(
 
 /// Shows a forward as `forward`, for example, and not under its category `reveal`.
 fn name_exact_action(ctx: &Pipeline, request: &mut v1::Request, tenant: &Tenant) -> Result<(), Refusal> {
-    if [Action::Reveal, Action::Tokenize, Action::CreateKey].map(Action::as_str).contains(&request.action.as_str())
+    if crate::pipeline::request::may_have_exact_name(&request.action)
         && let Some(id) = tally_domain::RequestId::from_slice(&request.request_id)
         && let Some(intent) = crate::pipeline::request::exact_intent(ctx, tenant, id)?
     {

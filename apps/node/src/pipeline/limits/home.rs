@@ -20,11 +20,11 @@ use std::time::Duration;
 use tally_audit::event::IntentSender;
 use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::Envelope;
+use tally_domain::intent::Effect;
 use tally_domain::reason::Cause;
 use tally_domain::token::DomainState;
 use tally_domain::vote::VoteBody;
-use tally_domain::wrap::WrapKind;
-use tally_domain::{Action, Attempt, KekNumber, NodeName, Reason, Refusal, UnixMillis};
+use tally_domain::{Attempt, KekNumber, NodeName, Reason, Refusal, UnixMillis};
 use tally_proto::v1;
 use tally_signer::admit::VerifiedIntent;
 use tally_signer::approval::unless_rejected;
@@ -339,13 +339,11 @@ fn admitted(
     verified: &VerifiedIntent,
     home_facts: Option<v1::ToldByHome>,
 ) -> Result<(HomeWork, String), Refusal> {
-    match verified.intent().action {
-        Action::Sign => admit_signature(ctx, verified),
-        action if WrapKind::of(action).is_some() => admit_wrapping(ctx, verified, home_facts),
-        Action::Tokenize | Action::TokenizeMany | Action::Reveal | Action::RevealMany | Action::SearchToken => {
-            admit_cards(ctx, verified)
-        }
-        _ => Err(Refusal::new(Reason::Malformed).with("field", "action")),
+    match verified.intent().action_kind().effect() {
+        Effect::Signs => admit_signature(ctx, verified),
+        Effect::Wraps => admit_wrapping(ctx, verified, home_facts),
+        Effect::UsesCards => admit_cards(ctx, verified),
+        Effect::HandlesTokens | Effect::Manages => Err(Refusal::malformed("action")),
     }
 }
 

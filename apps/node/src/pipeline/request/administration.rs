@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tally_domain::dsse::Envelope;
 use tally_domain::freeze::UnfreezeCertificate;
 use tally_domain::key::KeyState;
-use tally_domain::{Action, Edition, Intent, NodeName, Reason, Refusal};
+use tally_domain::{ActionKind, Edition, Intent, NodeName, Reason, Refusal};
 use tally_signer::administration::{AdminRequest, AdminState};
 use tally_signer::admit::VerifiedIntent;
 
@@ -21,7 +21,7 @@ pub fn with_state<T>(
     read: impl FnOnce(AdminState<'_>) -> Result<T, Refusal>,
 ) -> Result<T, Refusal> {
     // Only the home node has a domain's tables, but every node has the intent that created it.
-    let row = if intent.action == Action::ChangeDomain { ctx.store.hsm_key(&intent.key)? } else { None };
+    let row = if intent.action_kind() == ActionKind::ChangeDomain { ctx.store.hsm_key(&intent.key)? } else { None };
     let creation = row.and_then(|row| Intent::read_unverified(&Envelope::decode(row.intent.as_slice()).ok()?).ok());
     let domain_spec = creation.map(|intent| intent.content).unwrap_or_default();
     ctx.with_key(&intent.key, |key| read(AdminState { key, domain_spec: &domain_spec }))
@@ -48,20 +48,20 @@ pub async fn verify_result(
 ) -> Result<Vec<u8>, Refusal> {
     let intent = verified.intent();
     let violation = || Refusal::new(Reason::ProtocolViolation).with("round", "complete");
-    let (state, created_by, record) = match intent.action {
+    let (state, created_by, record) = match intent.action_kind() {
         _ if verified.edition() < Edition::Three => return Err(violation()),
-        Action::ChangeKek | Action::ChangeDomain => {
+        ActionKind::ChangeKek | ActionKind::ChangeDomain => {
             let entry = ctx.hsm_keys.get_for_tenant(&intent.tenant, &intent.key);
             return entry.filter(|entry| entry.record.home == *peer).map(|_| result).ok_or_else(violation);
         }
-        Action::Unfreeze => {
+        ActionKind::Unfreeze => {
             let certificate = UnfreezeCertificate::decode(result.as_slice()).map_err(|_| violation())?;
             let unfreeze = ctx.bundle().roster().verify_with_history(|roster| certificate.verify(roster));
             let unfreeze = unfreeze.ok().filter(|vote| vote.intent == verified.digest()).ok_or_else(violation)?;
             let is_applied = unfreeze.lifts.iter().all(|name| ctx.freezes.ledger().is_lifted(name));
             return if is_applied { Ok(result) } else { Err(Reason::Frozen.into()) };
         }
-        Action::CreateKey => {
+        ActionKind::CreateKey | ActionKind::ImportKey => {
             let (record, state) = get_or_fetch_key(ctx, peer, &intent.key).await.ok_or_else(violation)?;
             (state, (record.tenant.clone(), record.request_id), record.to_bytes())
         }

@@ -273,7 +273,7 @@ fn summary(ctx: &Pipeline, verified: &VerifiedIntent) -> String {
     if let Ok(Some(import)) = ImportKey::read(verified.intent(), &ctx.bundle()) {
         return import.summary(verified.intent(), &ctx.bundle());
     }
-    if verified.intent().action.is_administrative() && verified.edition() >= Edition::Three {
+    if verified.intent().action_kind().is_administrative() && verified.edition() >= Edition::Three {
         let request = administration::read(ctx, verified.intent());
         return request.map(|request| request.summary(verified.intent(), &ctx.bundle())).unwrap_or_default();
     }

@@ -2,8 +2,8 @@
 
 use crate::pipeline::state::Pipeline;
 use tally_audit::event::{Event, EventBody};
-use tally_domain::key::import::ImportParams;
-use tally_domain::{Action, Intent, Refusal, RequestId, Tenant};
+use tally_domain::intent::Effect;
+use tally_domain::{ActionKind, Intent, Refusal, RequestId, Tenant};
 use tally_ports::store::Outbox as _;
 use tally_tokenization::actions::CardAction;
 
@@ -19,17 +19,24 @@ pub fn card_action_intent(ctx: &Pipeline, tenant: &Tenant, request: RequestId) -
     Ok(exact_intent(ctx, tenant, request)?.filter(|intent| CardAction::of(intent).is_some()))
 }
 
-/// As [`card_action_intent`], but also returns the intent of a request that imports a key.
+/// Whether a request of this category may be shown under another name. Every signing request is shown as `sign`.
+pub fn may_have_exact_name(category: &str) -> bool {
+    ActionKind::EXACT.iter().any(|action| action.effect() != Effect::Signs && action.category().as_str() == category)
+}
+
+/// As [`card_action_intent`], for every exact action that signs nothing.
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
 pub fn exact_intent(ctx: &Pipeline, tenant: &Tenant, request: RequestId) -> Result<Option<Intent>, Refusal> {
     let Some(origin) = ctx.audit_log.store().origin(tenant, &request)? else { return Ok(None) };
-    let is_category = matches!(origin.action, Action::Reveal | Action::Tokenize | Action::CreateKey);
-    if !is_category {
+    if !may_have_exact_name(origin.action.as_str()) {
         return Ok(None);
     }
-    let is_exact = |intent: &Intent| CardAction::of(intent).is_some() || ImportParams::of(intent).is_some();
+    let is_exact = |intent: &Intent| match intent.action_kind() {
+        action if action.effect() == Effect::UsesCards => CardAction::of(intent).is_some(),
+        action => ActionKind::EXACT.contains(&action),
+    };
     Ok(stored_intent(ctx, tenant, request)?.filter(is_exact))
 }
 

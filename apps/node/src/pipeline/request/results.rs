@@ -34,7 +34,7 @@ async fn store(ctx: &Arc<Pipeline>, verified: &VerifiedIntent, peer: NodeName, r
     if result_in_row(ctx, verified, row)?.is_some() {
         return Ok(());
     }
-    if intent.action.is_administrative() {
+    if intent.action_kind().is_administrative() {
         let done = complete(intent, administration::verify_result(ctx, verified, &peer, result).await?, now());
         let log_entries = vec![decisions::received_entry(ctx, verified, origin)];
         return commit(ctx, WriteBatch { writes: vec![decisions::reserve_id(verified), done], log_entries }).await;

@@ -15,7 +15,7 @@ use crate::base::digest::{Digest, TaggedHash};
 use crate::base::ids::{ClusterId, KeyName, NodeName, Tenant};
 use crate::base::secret::SecretBytes;
 use crate::base::text::NotText;
-use crate::request::intent::{Action, ExactAction, Intent, KeySpec, decode_canonical};
+use crate::request::intent::{ActionKind, ExactAction, Intent, KeySpec, decode_canonical};
 use crate::request::reason::Refusal;
 use prost::Message as _;
 use std::collections::BTreeSet;
@@ -146,7 +146,7 @@ pub struct ImportParams {
 
 impl ImportParams {
     /// The action that imports a key.
-    pub const ACTION: ExactAction = ExactAction::new("import_key", Action::CreateKey);
+    pub const ACTION: ExactAction = ActionKind::ImportKey.to_exact();
 
     /// The public data of a key that was dealt for this request.
     pub fn new(request: &ImportRequest, dealt: &Dealt, chain_code: Digest) -> Self {
@@ -161,8 +161,7 @@ impl ImportParams {
 
     /// Reads an intent's content. Returns `None` if the intent asks for something else than an import.
     pub fn of(intent: &Intent) -> Option<Result<Self, Refusal>> {
-        let is_import = intent.action == Self::ACTION.category() && intent.exact_action() == Self::ACTION.as_str();
-        is_import.then(|| {
+        (intent.action_kind() == ActionKind::ImportKey).then(|| {
             let content = intent.exact_content(Self::ACTION)?;
             let params = decode_canonical(&content).ok().and_then(Self::from_body);
             params.ok_or_else(|| Refusal::malformed("content"))

@@ -3,9 +3,9 @@
 //!
 //! Each exact action belongs to one `Action`, its category. The intent has the category as its action, and its content
 //! names the exact action. The client signs that name with the rest, so digests, approvals and votes cover it.
-//! `docs/reference/sdk-compatibility.md` has the steps for adding one.
+//! This module is that encoding, which can carry any name. [`ActionKind`] lists the actions that exist.
 
-use super::{Action, ContentKind, Intent, decode_canonical};
+use super::{Action, ActionKind, ContentKind, Intent, decode_canonical};
 use crate::request::reason::Refusal;
 use prost::Message as _;
 use tally_formats::ExactContent;
@@ -51,9 +51,24 @@ impl ExactAction {
     }
 }
 
+impl ActionKind {
+    /// The encoding of one of [`Self::EXACT`]. Nodes refuse any other action in this encoding.
+    pub const fn to_exact(self) -> ExactAction {
+        ExactAction::new(self.as_str(), self.category())
+    }
+}
+
 impl Intent {
+    /// The action that the client asks for. Its content may still be invalid.
+    ///
+    /// An unknown or malformed exact action reads as its category, whose decoder refuses it ([`ExactAction::KIND`]).
+    pub fn action_kind(&self) -> ActionKind {
+        let named = self.exact().and_then(|exact| ActionKind::parse(&exact.action));
+        named.filter(|action| action.category() == self.action).unwrap_or(ActionKind::of_category(self.action))
+    }
+
     /// The name of the exact action that the client asks for, whether or not this version knows it; or else the name of
-    /// [`Intent::action`]. Use it for display only. [`Intent::exact_content`] is the check for decisions.
+    /// [`Intent::action`]. Nodes decide on [`Intent::action_kind`] instead.
     pub fn exact_action(&self) -> String {
         self.exact().map_or_else(|| self.action.as_str().into(), |exact| exact.action)
     }

@@ -1,10 +1,11 @@
 //! The actions and content types of an intent, with their numbers on the wire.
 
+use super::ActionKind;
 use crate::base::scheme::{HsmScheme, Purpose, Scheme};
 
 /// The operation that a client asks for.
 ///
-/// This list is closed, because programs match it exhaustively. A new action is an [`super::ExactAction`].
+/// This list is closed, because programs match it exhaustively. A new action is an [`ActionKind`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
     /// Sign the content with the key.
@@ -79,16 +80,19 @@ impl Action {
         Self::ReshareKey,
     ];
 
-    /// Whether the action creates a key, creates or changes a KEK or a token domain, or lifts freezes. These actions
-    /// can be pending approval from bundle edition 3 on.
-    pub fn is_administrative(self) -> bool {
-        use Action::{ChangeDomain, ChangeKek, CreateDomain, CreateHsmKey, CreateKek, CreateKey, Unfreeze};
-        matches!(self, CreateKey | CreateHsmKey | CreateKek | ChangeKek | CreateDomain | ChangeDomain | Unfreeze)
+    /// The name in responses, logs and commands.
+    pub fn as_str(self) -> &'static str {
+        ActionKind::of_category(self).as_str()
     }
 
-    /// Whether the action can be pending approval, and its client can cancel it, under the newest bundle edition.
+    /// As [`ActionKind::is_administrative`].
+    pub fn is_administrative(self) -> bool {
+        ActionKind::of_category(self).is_administrative()
+    }
+
+    /// As [`ActionKind::is_cancellable`].
     pub fn is_cancellable(self) -> bool {
-        Self::CANCELLABLE.contains(&self) || self.is_administrative()
+        ActionKind::of_category(self).is_cancellable()
     }
 
     /// The cancellable action with this name, as [`Self::as_str`] returns it.
@@ -172,17 +176,12 @@ macro_rules! numbers {
     };
 }
 
-/// Describes each action: its number on the wire, its name, and the content kind of its parameters.
+/// Describes each action: its number on the wire, and the content kind of its parameters.
 macro_rules! actions {
-    ($($action:ident = $number:literal, $name:literal, $params:expr;)+) => {
+    ($($action:ident = $number:literal, $params:expr;)+) => {
         numbers!(Action { $($action = $number),+ });
 
         impl Action {
-            /// The name in responses, logs and commands.
-            pub fn as_str(self) -> &'static str {
-                match self { $(Self::$action => $name),+ }
-            }
-
             /// Returns the content kind of this action's parameters, or `None` for signing, whose content is a payload.
             pub fn order_kind(self) -> Option<ContentKind> {
                 match self { $(Self::$action => $params),+ }
@@ -191,34 +190,34 @@ macro_rules! actions {
     };
 }
 actions! {
-    Sign = 1, "sign", None;
-    CreateKey = 2, "create_key", Some(ContentKind::KeySpec);
-    CreateHsmKey = 3, "create_hsm_key", Some(ContentKind::HsmKeySpec);
-    GenerateDataKey = 4, "generate_data_key", Some(ContentKind::WrapSpec);
-    Wrap = 5, "wrap", Some(ContentKind::WrapSpec);
-    Unwrap = 6, "unwrap", Some(ContentKind::WrapSpec);
-    Rewrap = 7, "rewrap", Some(ContentKind::WrapSpec);
-    CreateKek = 8, "create_kek", Some(ContentKind::KekSpec);
-    ChangeKek = 9, "change_kek", Some(ContentKind::KekSpec);
-    Freeze = 20, "freeze", Some(ContentKind::FreezeSpec);
-    Unfreeze = 21, "unfreeze", Some(ContentKind::UnfreezeSpec);
-    RetireKey = 22, "retire_key", Some(ContentKind::KeyEnd);
-    DestroyKey = 23, "destroy_key", Some(ContentKind::KeyEnd);
-    RefreshKey = 24, "refresh_key", Some(ContentKind::ShareOrder);
-    RepairKey = 25, "repair_key", Some(ContentKind::ShareOrder);
-    ReshareKey = 26, "reshare_key", Some(ContentKind::ShareOrder);
-    VetoPolicy = 30, "veto_policy", Some(ContentKind::VetoSpec);
-    CreateDomain = 40, "create_domain", Some(ContentKind::DomainSpec);
-    ChangeDomain = 41, "change_domain", Some(ContentKind::DomainChange);
-    Tokenize = 42, "tokenize", Some(ContentKind::TokenCall);
-    Reveal = 43, "reveal", Some(ContentKind::TokenCall);
-    SearchToken = 44, "search_token", Some(ContentKind::TokenCall);
-    ShowToken = 45, "show_token", Some(ContentKind::TokenCall);
-    DeleteToken = 46, "delete_token", Some(ContentKind::TokenCall);
-    TokenizeMany = 47, "tokenize_many", Some(ContentKind::TokenCall);
-    RevealMany = 48, "reveal_many", Some(ContentKind::TokenCall);
-    SuspendToken = 49, "suspend_token", Some(ContentKind::TokenCall);
-    ResumeToken = 50, "resume_token", Some(ContentKind::TokenCall);
+    Sign = 1, None;
+    CreateKey = 2, Some(ContentKind::KeySpec);
+    CreateHsmKey = 3, Some(ContentKind::HsmKeySpec);
+    GenerateDataKey = 4, Some(ContentKind::WrapSpec);
+    Wrap = 5, Some(ContentKind::WrapSpec);
+    Unwrap = 6, Some(ContentKind::WrapSpec);
+    Rewrap = 7, Some(ContentKind::WrapSpec);
+    CreateKek = 8, Some(ContentKind::KekSpec);
+    ChangeKek = 9, Some(ContentKind::KekSpec);
+    Freeze = 20, Some(ContentKind::FreezeSpec);
+    Unfreeze = 21, Some(ContentKind::UnfreezeSpec);
+    RetireKey = 22, Some(ContentKind::KeyEnd);
+    DestroyKey = 23, Some(ContentKind::KeyEnd);
+    RefreshKey = 24, Some(ContentKind::ShareOrder);
+    RepairKey = 25, Some(ContentKind::ShareOrder);
+    ReshareKey = 26, Some(ContentKind::ShareOrder);
+    VetoPolicy = 30, Some(ContentKind::VetoSpec);
+    CreateDomain = 40, Some(ContentKind::DomainSpec);
+    ChangeDomain = 41, Some(ContentKind::DomainChange);
+    Tokenize = 42, Some(ContentKind::TokenCall);
+    Reveal = 43, Some(ContentKind::TokenCall);
+    SearchToken = 44, Some(ContentKind::TokenCall);
+    ShowToken = 45, Some(ContentKind::TokenCall);
+    DeleteToken = 46, Some(ContentKind::TokenCall);
+    TokenizeMany = 47, Some(ContentKind::TokenCall);
+    RevealMany = 48, Some(ContentKind::TokenCall);
+    SuspendToken = 49, Some(ContentKind::TokenCall);
+    ResumeToken = 50, Some(ContentKind::TokenCall);
 }
 numbers!(ContentKind {
     EvmTransaction = 1,

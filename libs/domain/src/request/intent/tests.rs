@@ -168,3 +168,28 @@ fn no_category_reads_an_exact_action_as_its_own_content() {
         }
     }
 }
+
+#[test]
+fn an_exact_action_is_read_only_under_its_own_name_and_category() {
+    for category in (0..256).filter_map(Action::from_number) {
+        let read = |name| with_exact_action(ExactAction::new(name, category), b"abc").action_kind();
+        let plain = ActionKind::of_category(category);
+        assert_eq!(Intent { action: category, ..sample() }.action_kind(), plain);
+        assert_eq!(read("later"), plain);
+        for &action in ActionKind::ALL {
+            assert_eq!(read(action.as_str()), if action.category() == category { action } else { plain });
+        }
+    }
+}
+
+/// Stored rows and cancellations have only the category, so the decisions about them must suit its exact actions too.
+#[test]
+fn an_exact_action_fits_its_category() {
+    for action in ActionKind::EXACT {
+        let category = ActionKind::of_category(action.category());
+        assert_eq!(action.effect(), category.effect(), "{action:?}");
+        assert!([Pending::Never, category.pending()].contains(&action.pending()), "{action:?}");
+        let is_reserved = matches!(category, ActionKind::Freeze | ActionKind::Unfreeze | ActionKind::VetoPolicy);
+        assert!(!is_reserved, "{action:?} would share the exemptions of emergency stops, such as from state sync");
+    }
+}

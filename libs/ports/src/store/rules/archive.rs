@@ -8,9 +8,10 @@ use crate::store::{
     ApprovalWrite, ArchiveWrite, Conflict, Cutoff, DROP_ENTRIES_MAX, ShrinkCandidate, StateSyncWrite, Tombstone,
     TombstoneOutcome, Write,
 };
-use tally_domain::Action;
 use tally_domain::inherited::InheritedRequest;
+use tally_domain::intent::Effect;
 use tally_domain::time::APPROVED_INTENT_VALIDITY_MAX_MS;
+use tally_domain::{Action, ActionKind};
 
 /// How long a request without a result stays whole after its last change: the week that an intent can be valid, and a
 /// day for wrong clocks. Before that, a final answer from this node could be followed by a signature from the others.
@@ -97,36 +98,7 @@ pub fn tombstone_for(row: &ShrinkCandidate, cutoff: Cutoff) -> Option<Tombstone>
 /// Whether the action uses a key, rather than administers keys or the cluster. Administrative requests are few, and a
 /// peer that was away may need their results at any later time.
 fn is_routine(action: Action) -> bool {
-    match action {
-        Action::Sign
-        | Action::GenerateDataKey
-        | Action::Wrap
-        | Action::Unwrap
-        | Action::Rewrap
-        | Action::Tokenize
-        | Action::Reveal
-        | Action::SearchToken
-        | Action::ShowToken
-        | Action::DeleteToken
-        | Action::SuspendToken
-        | Action::ResumeToken
-        | Action::TokenizeMany
-        | Action::RevealMany => true,
-        Action::CreateKey
-        | Action::CreateHsmKey
-        | Action::CreateKek
-        | Action::ChangeKek
-        | Action::Freeze
-        | Action::Unfreeze
-        | Action::RetireKey
-        | Action::DestroyKey
-        | Action::RefreshKey
-        | Action::RepairKey
-        | Action::ReshareKey
-        | Action::VetoPolicy
-        | Action::CreateDomain
-        | Action::ChangeDomain => false,
-    }
+    ActionKind::of_category(action).effect() != Effect::Manages
 }
 
 fn shrink<'a>(tables: &dyn Tables, request: RequestRef<'a>, cutoff: Cutoff) -> Edits<'a> {

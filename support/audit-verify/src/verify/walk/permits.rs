@@ -21,7 +21,7 @@ use tally_domain::key::KeyRecord;
 use tally_domain::key::change::{Holders, ShareChangeParams};
 use tally_domain::key::end::RetirementVote;
 use tally_domain::key::epoch::EpochVote;
-use tally_domain::{Action, Digest, Epoch, Freeze, HsmKeyRecord, Intent, KeyName, Material, RequestId, Tenant};
+use tally_domain::{ActionKind, Digest, Epoch, Freeze, HsmKeyRecord, Intent, KeyName, Material, RequestId, Tenant};
 
 /// The bundles under which each log has permitted an intent or a [`share_change`]. `None` stands for any bundle.
 const PERMITS: Field<Digest, (MachineId, Option<Digest>), ()> = Field::new(Tag::Permit);
@@ -120,7 +120,11 @@ impl Walk<'_> {
 
     fn unpermitted_share(&self, record: KeyRecord) -> Option<Problem> {
         let is_permitted = match record.epoch {
-            Epoch(1) => self.permits_creation(&(record.tenant, record.request_id), Action::CreateKey, &record.name),
+            Epoch(1) => {
+                let request = (record.tenant, record.request_id);
+                let permits = |action| self.permits_creation(&request, action, &record.name);
+                permits(ActionKind::CreateKey) || permits(ActionKind::ImportKey)
+            }
             _ => {
                 // A node that has missed the key's first certificate can still take part.
                 let from = self.active_record(&record.name).map_or(Epoch(1), |active| active.epoch);
@@ -133,9 +137,9 @@ impl Walk<'_> {
     /// Only the home node makes the key. The others reserve its name, and log a permit only if it rests on approvals.
     fn unpermitted_hsm_key(&self, record: HsmKeyRecord) -> Option<Problem> {
         let action = match record.material {
-            Material::Signing(_) => Action::CreateHsmKey,
-            Material::Kek { .. } => Action::CreateKek,
-            Material::Tokens { .. } => Action::CreateDomain,
+            Material::Signing(_) => ActionKind::CreateHsmKey,
+            Material::Kek { .. } => ActionKind::CreateKek,
+            Material::Tokens { .. } => ActionKind::CreateDomain,
         };
         let is_permitted = self.permits_creation(&(record.tenant, record.request_id), action, &record.name);
         (record.home == self.machine.node && !is_permitted).then_some(Problem::KeyNotPermitted { key: record.name })
@@ -157,9 +161,10 @@ impl Walk<'_> {
     fn unpermitted_retirement_vote(&self, message: &SignedMessage) -> Option<Problem> {
         let (voter, RetirementVote { key, stage, tenant, request_id: request, intent, .. }) =
             RetirementVote::verify(message, &self.roster).ok()?;
-        let is_permitted = self
-            .permitted(intent, None)
-            .is_some_and(|i| (i.action, &i.key, &i.tenant, i.request_id) == (stage.action(), &key, &tenant, request));
+        let is_permitted = self.permitted(intent, None).is_some_and(|i| {
+            i.action_kind() == ActionKind::of_category(stage.action())
+                && (&i.key, &i.tenant, i.request_id) == (&key, &tenant, request)
+        });
         (voter == self.machine.node && !is_permitted).then_some(Problem::VoteNotPermitted { request })
     }
 
@@ -169,7 +174,7 @@ impl Walk<'_> {
         let ((signer, freeze), roster) = self.roster.verify_with_history(verify).ok()?;
         let is_permitted = self.permitted(freeze.intent, None).is_some_and(|intent| {
             let spec = FreezeSpec::from_bytes(&intent.content);
-            intent.action == Action::Freeze && spec.is_ok_and(|spec| spec.scope == freeze.scope)
+            intent.action_kind() == ActionKind::Freeze && spec.is_ok_and(|spec| spec.scope == freeze.scope)
         });
         (Machine::in_roster(roster, &signer) == self.machine
             && !is_permitted
@@ -181,7 +186,7 @@ impl Walk<'_> {
         let (voter, unfreeze) = Unfreeze::verify(message, &self.roster).ok()?;
         let is_permitted = self.permitted(unfreeze.intent, None).is_some_and(|intent| {
             let spec = UnfreezeSpec::from_bytes(&intent.content);
-            intent.action == Action::Unfreeze && spec.is_ok_and(|spec| spec.lifts == unfreeze.lifts)
+            intent.action_kind() == ActionKind::Unfreeze && spec.is_ok_and(|spec| spec.lifts == unfreeze.lifts)
         });
         (voter == self.machine.node && !is_permitted).then_some(FreezeProblem::NotPermitted.into())
     }
@@ -190,7 +195,7 @@ impl Walk<'_> {
         let (by, veto) = BundleVeto::verify(message, &self.roster).ok()?;
         let is_permitted = self.permitted(veto.intent, None).is_some_and(|intent| {
             let spec = VetoParams::from_bytes(&intent.content);
-            intent.action == Action::VetoPolicy && spec.is_ok_and(|spec| spec.bundle == veto.bundle)
+            intent.action_kind() == ActionKind::VetoPolicy && spec.is_ok_and(|spec| spec.bundle == veto.bundle)
         });
         (by == self.machine.node && !is_permitted && !self.has_come_back(message, veto.intent))
             .then_some(BundleProblem::VetoNotPermitted.into())
@@ -206,7 +211,7 @@ impl Walk<'_> {
         for bundle in [None, Some(bundle)] {
             PERMITS.set(&self.cx.db, &digest, &(self.id, bundle), &());
         }
-        if matches!(intent.action, Action::RefreshKey | Action::RepairKey | Action::ReshareKey)
+        if matches!(intent.action_kind(), ActionKind::RefreshKey | ActionKind::RepairKey | ActionKind::ReshareKey)
             && let Ok(params) = ShareChangeParams::from_bytes(intent.action, &intent.content)
         {
             PERMITS.set(&self.cx.db, &share_change(&intent.key, params.from), &(self.id, None), &());
@@ -226,9 +231,9 @@ impl Walk<'_> {
         self.permits_request(cause.intent_digest, None, &cause.tenant, cause.request_id)
     }
 
-    fn permits_creation(&self, request: &RequestKey, action: Action, key: &KeyName) -> bool {
+    fn permits_creation(&self, request: &RequestKey, action: ActionKind, key: &KeyName) -> bool {
         let intent = LAST_PERMITS.get(&self.cx.db, request, &self.id).and_then(|permit| self.intent(permit.intent));
-        intent.is_some_and(|intent| (intent.action, &intent.key) == (action, key))
+        intent.is_some_and(|intent| (intent.action_kind(), &intent.key) == (action, key))
     }
 }
 

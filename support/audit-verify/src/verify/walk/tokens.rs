@@ -9,7 +9,7 @@ use crate::verify::finding::{Problem, TokenProblem};
 use crate::verify::state::{Field, Tag};
 use tally_audit::event::{CardActionTaken, CardStep, CausingRequest, DomainChanged, TokensUsed};
 use tally_domain::intent::Action;
-use tally_domain::{Digest, Intent, KeyName};
+use tally_domain::{ActionKind, Digest, Intent, KeyName};
 
 /// The intent of each request whose update, forward or export has started in a log.
 const STARTED: Field<RequestKey, MachineId, Digest> = Field::new(Tag::CardActionStarted);
@@ -19,7 +19,9 @@ impl Walk<'_> {
         let DomainChanged { cause, domain, .. } = changed;
         match cause {
             Some(cause) => {
-                let is_change = |intent: &Intent| matches!(intent.action, Action::CreateDomain | Action::ChangeDomain);
+                let is_change = |intent: &Intent| {
+                    matches!(intent.action_kind(), ActionKind::CreateDomain | ActionKind::ChangeDomain)
+                };
                 self.check_domain_intent(&cause, &domain, is_change)?;
                 self.check_administration(&(cause.tenant, cause.request_id))
             }

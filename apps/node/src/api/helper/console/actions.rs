@@ -16,7 +16,7 @@ use tally_channel::console::{Propose, Submit, Submitted};
 use tally_domain::approval::APPROVAL_TYPE;
 use tally_domain::cancel::{CANCELLATION_TYPE, Cancellation};
 use tally_domain::dsse::Envelope;
-use tally_domain::{Action, Approval, ClientId, Intent, Reason, Refusal, Scope, intent};
+use tally_domain::{ActionKind, Approval, ClientId, Intent, Reason, Refusal, Scope, intent};
 use tally_policy::SignedBundle;
 use tally_proto::v1;
 
@@ -49,10 +49,10 @@ pub async fn submit(node: Arc<Node>, Submit(Proto(envelope)): Submit) -> Result<
             check_operates(&intent.client)?;
             let call = Call { ctx: node.pipeline.clone(), client: intent.client.clone(), envelope };
             // Even a fenced node may freeze and veto, because both only stop work.
-            match intent.action {
-                Action::Freeze => impose_freeze(&node, call).await,
-                Action::VetoPolicy => veto(&node, call).await,
-                Action::Unfreeze => unfreeze(&node, &intent, call).await,
+            match intent.action_kind() {
+                ActionKind::Freeze => impose_freeze(&node, call).await,
+                ActionKind::VetoPolicy => veto(&node, call).await,
+                ActionKind::Unfreeze => unfreeze(&node, &intent, call).await,
                 _ => Err(Refusal::malformed("action")),
             }
         }
