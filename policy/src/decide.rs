@@ -57,6 +57,28 @@ pub enum Decision {
     NeedsApproval(Vec<ApprovalRequirement>),
 }
 
+/// A [`Decision`] without its details. A greater one is more permissive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum DecisionKind {
+    /// The request is denied.
+    Deny,
+    /// The request is pending approval.
+    NeedsApproval,
+    /// The request is permitted.
+    Permit,
+}
+
+impl DecisionKind {
+    /// The verdict in responses.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Deny => "deny",
+            Self::NeedsApproval => "needs-approval",
+            Self::Permit => "permit",
+        }
+    }
+}
+
 /// Why a request is denied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Denial {

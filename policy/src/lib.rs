@@ -63,7 +63,7 @@ pub use bundle::{
 pub use bundle::{Ceremony, CeremonyState, ClosedCeremony, DeclaredPaths};
 pub use bundle::{Console, EnrolledPasskey, Recipient, Screen, UserAccess, View};
 pub use charges::{OverLimit, buckets, charges, payments_in_bucket, single_use_id};
-pub use decide::{Decision, Denial, NEAR_MISSES_MAX, NearMiss, decide, decide_approved};
+pub use decide::{Decision, DecisionKind, Denial, NEAR_MISSES_MAX, NearMiss, decide, decide_approved};
 pub use diff::{
     AddressChange, Change, Direction, RevokedRight, changes, is_restrictive, node_change, returning_payees,
     revokes_only_from, was_restrictive_in_0_1,

@@ -23,6 +23,9 @@ const DISMISSED: &str = "DISMISSED";
 /// The stage that waits for the votes of nodes outside the signer set S.
 pub(crate) const QUORUM: &str = "quorum";
 
+/// The stage that follows the release of this node's partial signature.
+pub const RELEASED_STAGE: &str = "combine";
+
 /// Identifies a write batch that the session is waiting for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct PersistId(pub u32);

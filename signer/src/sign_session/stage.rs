@@ -4,7 +4,7 @@ use super::hello::Hellos;
 use crate::release::UnreleasedPartial;
 use crate::reservations::Ballot;
 use crate::result::SignResult;
-use crate::session::PersistId;
+use crate::session::{PersistId, RELEASED_STAGE};
 use crate::wire::Message;
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -44,7 +44,7 @@ impl Stage {
             Self::Hello(_) => "hello",
             Self::Offline { .. } => "offline",
             Self::AwaitingIssueTime(_) | Self::PersistingVote { .. } | Self::Voting { .. } => "vote",
-            Self::PersistingRelease { .. } | Self::Combining { .. } => "combine",
+            Self::PersistingRelease { .. } | Self::Combining { .. } => RELEASED_STAGE,
             Self::PersistingResult { .. } => "record",
             Self::Ended => "ended",
         }

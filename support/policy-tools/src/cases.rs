@@ -18,7 +18,8 @@ use tally_domain::{
 };
 use tally_policy::internals::decide_ignoring_validity;
 use tally_policy::{
-    Approvals, Attestations, Bundle, BundleError, Decision, DecisionRequest, DomainDetail, Files, PolicyAction, charges,
+    Approvals, Attestations, Bundle, BundleError, Decision, DecisionKind, DecisionRequest, DomainDetail, Files,
+    PolicyAction, charges,
 };
 
 /// A hypothetical request, and the decision that its author expects.
@@ -52,16 +53,20 @@ enum CaseAction {
 
 /// The expected decision. Fields that are not set match anything.
 struct ExpectedDecision {
-    verdict: &'static str,
+    verdict: DecisionKind,
     rule: Option<String>,
     reason: Option<Reason>,
     /// The total charge on each velocity limit, by limit ID. A limit that is not listed must not be charged.
     charges: Option<BTreeMap<String, u128>>,
 }
 
-const PERMIT: &str = "permit";
-const DENY: &str = "deny";
-const NEEDS_APPROVAL: &str = "needs approval";
+/// A verdict as the files of cases spell it.
+fn verdict_name(verdict: DecisionKind) -> &'static str {
+    match verdict {
+        DecisionKind::Permit | DecisionKind::Deny => verdict.as_str(),
+        DecisionKind::NeedsApproval => "needs approval",
+    }
+}
 
 /// The result of a case.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -70,17 +75,12 @@ pub struct CaseReport {
     pub file: String,
     /// The name of the case.
     pub name: String,
+    /// The kind of the actual decision.
+    pub verdict: DecisionKind,
     /// The actual decision, as text.
     pub actual: Text,
     /// The expected decision, as text. `None` if the case passed.
     pub mismatch: Option<Text>,
-}
-
-impl CaseReport {
-    /// Orders decisions: a permit, then pending approval, then a denial.
-    pub(crate) fn strictness(&self) -> Option<usize> {
-        [PERMIT, NEEDS_APPROVAL, DENY].iter().position(|verdict| self.actual.starts_with(verdict))
-    }
 }
 
 impl Case {
@@ -132,13 +132,19 @@ impl Case {
         });
         let actual = ActualDecision::from_decision(&decision, charged);
         let mismatch = (!actual.matches(&self.expected)).then(|| self.expected.text());
-        CaseReport { file: self.file.clone(), name: self.name.clone(), actual: actual.text(), mismatch }
+        CaseReport {
+            file: self.file.clone(),
+            name: self.name.clone(),
+            verdict: actual.verdict,
+            actual: actual.text(),
+            mismatch,
+        }
     }
 }
 
 /// The actual decision, reduced to the fields that a test case can check.
 struct ActualDecision {
-    verdict: &'static str,
+    verdict: DecisionKind,
     rules: Vec<String>,
     reason: Option<Reason>,
     charges: Option<BTreeMap<String, u128>>,
@@ -147,15 +153,17 @@ struct ActualDecision {
 impl ActualDecision {
     fn from_decision(decision: &Decision, charges: Option<BTreeMap<String, u128>>) -> Self {
         let (verdict, rules, reason) = match decision {
-            Decision::Permit { rule } => (PERMIT, vec![rule.clone()], None),
+            Decision::Permit { rule } => (DecisionKind::Permit, vec![rule.clone()], None),
             Decision::NeedsApproval(needs) => {
                 let paths = needs.iter().flat_map(|need| &need.paths);
-                (NEEDS_APPROVAL, paths.map(|path| path.rule.clone()).collect(), None)
+                (DecisionKind::NeedsApproval, paths.map(|path| path.rule.clone()).collect(), None)
             }
-            Decision::Deny(denied) if denied.forbidden_by.is_empty() => {
-                (DENY, denied.near_misses.iter().map(|miss| miss.rule.clone()).collect(), Some(denied.reason))
-            }
-            Decision::Deny(denied) => (DENY, denied.forbidden_by.clone(), Some(denied.reason)),
+            Decision::Deny(denied) if denied.forbidden_by.is_empty() => (
+                DecisionKind::Deny,
+                denied.near_misses.iter().map(|miss| miss.rule.clone()).collect(),
+                Some(denied.reason),
+            ),
+            Decision::Deny(denied) => (DecisionKind::Deny, denied.forbidden_by.clone(), Some(denied.reason)),
         };
         Self { verdict, rules, reason, charges }
     }
@@ -180,7 +188,13 @@ impl Coded for ExpectedDecision {
     }
 }
 
-fn outcome(verdict: &str, reason: Option<Reason>, rules: &[String], charges: Option<&BTreeMap<String, u128>>) -> Text {
+fn outcome(
+    verdict: DecisionKind,
+    reason: Option<Reason>,
+    rules: &[String],
+    charges: Option<&BTreeMap<String, u128>>,
+) -> Text {
+    let verdict = verdict_name(verdict);
     let mut text = coded!("case.verdict", "{verdict}{why}", why = reason.map(because).unwrap_or_default());
     if !rules.is_empty() {
         text = coded!("case.rules", "{text}, by {rules}", rules = Text::list(rules.iter().cloned()));

@@ -58,7 +58,7 @@ pub fn run(dir: &Path) -> anyhow::Result<CommandOutput> {
 }
 
 pub(super) fn case_json(report: &CaseReport) -> Value {
-    let CaseReport { file, name, actual, mismatch } = report;
+    let CaseReport { file, name, actual, mismatch, .. } = report;
     let expected = mismatch.as_deref();
     json!({ "file": file, "name": name, "passed": expected.is_none(), "found": actual.as_str(), "expected": expected })
 }

@@ -12,6 +12,7 @@ use crate::config::{Config, Mode};
 use crate::features::backup::state::StoredBackup;
 use crate::features::hsm_backup;
 use crate::features::hsm_backup::loss::{self, Loss};
+use crate::features::hsm_backup::outcome::Outcome;
 use crate::features::log::checkpoint;
 use crate::node::Node;
 use anyhow::{Context as _, ensure};
@@ -140,8 +141,8 @@ async fn restore_hsm_keys(
     report: &mut RestoreReport,
 ) {
     let own_backups: Vec<_> = files.iter().filter(|stored| stored.label.node == *node.name()).cloned().collect();
-    let record = |name: &KeyName, outcome: anyhow::Result<String>| match outcome {
-        Ok(message) => report.succeeded.push(format!("key {name}: {message}")),
+    let record = |name: &KeyName, outcome: anyhow::Result<Outcome>| match outcome {
+        Ok(outcome) => report.succeeded.push(format!("key {name}: {outcome}")),
         Err(error) => report.failed.push(format!("key {name}: {error:#}")),
     };
     let outcome =

@@ -8,6 +8,7 @@ pub mod create;
 pub mod health;
 mod install;
 pub mod loss;
+pub mod outcome;
 pub mod restore;
 mod state;
 mod status;

@@ -12,7 +12,7 @@ mod shares;
 mod spend;
 mod statements;
 
-use super::{Case, CaseAction, DENY, ExpectedDecision, NEEDS_APPROVAL, PERMIT};
+use super::{Case, CaseAction, ExpectedDecision, verdict_name};
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::facts::{
     Amount, CreditTransfer, Facts, MessageFacts, PaymentBlock, PaymentFacts, PaymentTerms, RawFacts,
@@ -26,7 +26,7 @@ use tally_domain::{
 use tally_policy::internals::{
     ACCOUNT_FORM, Cap, NAME_FORM, Source, Warnings, case_file_name, exact_units, file_text, read_address, read_toml,
 };
-use tally_policy::{Approvals, Bundle, BundleError, Files, Problem};
+use tally_policy::{Approvals, Bundle, BundleError, DecisionKind, Files, Problem};
 use toml::Spanned;
 use toml::value::Datetime;
 
@@ -189,9 +189,9 @@ impl Reader<'_> {
     }
 
     fn expected(&self, row: &CaseToml) -> Result<ExpectedDecision, BundleError> {
-        let verdicts = [PERMIT, DENY, NEEDS_APPROVAL];
+        let verdicts = [DecisionKind::Permit, DecisionKind::Deny, DecisionKind::NeedsApproval];
         let want = "`permit`, `deny` or `needs approval`";
-        let read = |s: &str| verdicts.into_iter().find(|verdict| *verdict == s);
+        let read = |s: &str| verdicts.into_iter().find(|verdict| verdict_name(*verdict) == s);
         let want_reason = "an error code, such as `VELOCITY_LIMIT`";
         let rule = |rule: &Spanned<String>| {
             // A request with several transfers may be permitted by several rules, whose IDs are joined by commas.

@@ -37,7 +37,7 @@ pub fn interruptions(active: &Bundle, first: &Bundle, second: BundleSource<'_>) 
     for case in Case::load_all(second.bundle, second.files).unwrap_or_default() {
         let between = case.run(first);
         let after = case.run(second.bundle);
-        if between.strictness() > after.strictness() {
+        if between.verdict < after.verdict {
             all.push(coded!(
                 "split.case",
                 "test case {name:?} gives: {outcome}",

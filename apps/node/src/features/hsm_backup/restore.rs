@@ -7,6 +7,7 @@
 
 use super::compare::OwnBackup;
 use super::install::install;
+use super::outcome::{Outcome, Restored, UNFINISHED};
 use super::{catch_up, record};
 use crate::clock::now;
 use crate::features::backup::state::StoredBackup;
@@ -33,9 +34,6 @@ const OLDER_BACKUP_ADVICE: &str = "restoring it may bring back data that has sin
 
 const GIVEN_UP: &str = "not restored: the store has continued without this backup, and the two cannot be merged. \
      Keep the files, and restore them on a new machine with --restore-older";
-
-const UNFINISHED: &str = "the creation of this key had not finished. If `tally key list` shows it as active, start \
-     this node once and restore again; otherwise, nothing depends on the key";
 
 /// A key's file in a manifest.
 #[derive(Clone, Copy)]
@@ -84,7 +82,7 @@ pub async fn restore_all(
     files: &[StoredBackup],
     decryptor: &dyn Decryptor,
     allow_older: bool,
-    mut report: impl FnMut(&KeyName, anyhow::Result<String>),
+    mut report: impl FnMut(&KeyName, anyhow::Result<Outcome>),
 ) -> anyhow::Result<()> {
     let newest_at = newest_manifest(&ctx.machine(), files);
     let own = OwnBackup::read(ctx, backup_dir, files)?;
@@ -118,14 +116,13 @@ pub async fn restore_all(
                 "the key was already restored from an older backup, and two backups cannot be merged: restore this \
                  backup on another new machine, from a copy that excludes this machine's files"
             )),
-            (_, Some(row)) if row.done => reencrypt_copies(ctx, decryptor, &name, "restored before").await,
+            (_, Some(row)) if row.done => {
+                reencrypt_copies(ctx, decryptor, &name).await.map(|()| Outcome::RestoredBefore)
+            }
             (Source::ThisMachine(_), None) if in_store.contains(&name) => {
-                reencrypt_copies(ctx, decryptor, &name, "unchanged, because this backup is no newer than the store")
-                    .await
+                reencrypt_copies(ctx, decryptor, &name).await.map(|()| Outcome::Unchanged)
             }
-            (Source::ThisMachine(_), None) if !allow_older => {
-                Ok("not restored: only an earlier backup of this machine has it, which needs --restore-older".into())
-            }
+            (Source::ThisMachine(_), None) if !allow_older => Ok(Outcome::OnlyInEarlierBackup),
             (Source::WithoutManifest, _) => Err(RecoveryError::NoManifest { key: name.clone() }.into()),
             (Source::PossiblyOutdated(_), None) if !allow_older => Err(anyhow!(
                 "this backup may be outdated, because a later machine of this node left no backup: \
@@ -178,12 +175,7 @@ pub(super) fn newest_manifest(this_machine: &Machine, files: &[StoredBackup]) ->
 
 /// Handles a key that is already in the store. Installs the copies that the grant decrypts in the HSMs, and re-encrypts
 /// them to the current recovery key. Only the store decides which keys are live, so no destroyed key returns.
-async fn reencrypt_copies(
-    ctx: &HsmBackupContext,
-    decryptor: &dyn Decryptor,
-    name: &KeyName,
-    prefix: &str,
-) -> anyhow::Result<String> {
+async fn reencrypt_copies(ctx: &HsmBackupContext, decryptor: &dyn Decryptor, name: &KeyName) -> anyhow::Result<()> {
     let image = ctx.vault_store.key_image(name)?;
     let live = image.live_keys().into_iter().flatten().map(|(key, _)| key).collect();
     let key = KeyFile { record: HsmKeyRecord::from_bytes(&image.record)?, image, live_keys: live };
@@ -192,7 +184,7 @@ async fn reencrypt_copies(
     writes.push(BackupWrite::Lost { name: name.clone(), pages: Vec::new() }.into());
     commit(ctx, WriteBatch { writes, log_entries: Vec::new() }).await?;
     ctx.backup.backups().key_id().map_or(Ok(()), |present| hsm_backup::check_recovery_key(&image, present))?;
-    Ok(format!("{prefix}; its copies are under the present recovery key"))
+    Ok(())
 }
 
 fn sources(
@@ -247,7 +239,7 @@ async fn restore_key(
     manifest_entry: ManifestEntry,
     started: Option<Digest>,
     allow_older: bool,
-) -> anyhow::Result<String> {
+) -> anyhow::Result<Outcome> {
     let ManifestEntry { file, signed_at, is_own, .. } = manifest_entry;
     ensure!(
         started.is_none_or(|started| started == file),
@@ -256,12 +248,12 @@ async fn restore_key(
     let key = reader.key(name, file)?;
     if started.is_none() {
         if key.image.retired || ctx.retirements.get(name).is_some() {
-            return Ok("not restored: it is retired".into());
+            return Ok(Outcome::Retired);
         }
         let Some(batch) = name_registration_batch(ctx, &key)? else {
             // A machine keeps backing up such a key, so an error would keep the store from ever catching up.
             ensure!(is_own, UNFINISHED);
-            return Ok(format!("not restored: {UNFINISHED}"));
+            return Ok(Outcome::CreationUnfinished);
         };
         reader.pages(&key).try_for_each(|page| page.map(drop))?;
         catch_up::check_continues_store(ctx, reader, &key, allow_older)?;
@@ -281,14 +273,13 @@ async fn restore_key(
     }
     commit(ctx, WriteBatch { writes, log_entries: Vec::new() }).await?;
     hsm_backup::check_recovery_key(&key.image, reader.decryptor.id())?;
-    let lost = hsm_backup::keys_without_backup(&key.image);
-    let verdict = if is_own { "usable only if this HSM has created it" } else { "LOST" };
-    let lost =
-        if lost.is_empty() { String::new() } else { format!("; {verdict}, without a copy: {}", lost.join(", ")) };
-    let outcome = if key.live_keys.is_empty() { "stays destroyed" } else { "restored" };
-    let is_pending = |version: &VersionImage| version.destroy_at.is_some();
-    let held = if key.image.versions.iter().any(is_pending) { "; its pending destructions are held" } else { "" };
-    Ok(format!("{outcome} as of {signed_at}; any later cards, versions and deletions are lost{held}{lost}"))
+    Ok(Outcome::Restored(Restored {
+        as_of: signed_at,
+        is_destroyed: key.live_keys.is_empty(),
+        has_pending_destructions: key.image.versions.iter().any(|version| version.destroy_at.is_some()),
+        is_own,
+        without_copy: hsm_backup::keys_without_backup(&key.image),
+    }))
 }
 
 /// Returns the write batch that registers the key's name here, which is empty if it is already registered. Returns

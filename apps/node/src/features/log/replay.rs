@@ -19,7 +19,7 @@ use std::sync::Arc;
 use tally_audit::event::BucketSnapshot;
 use tally_domain::reservation::horizon_ms;
 use tally_domain::{Reason, Refusal, UnixMillis};
-use tally_policy::Bundle;
+use tally_policy::{Bundle, DecisionKind};
 use tally_proto::v1;
 use tally_proto::v1::replay_response::Part;
 use tally_signer::evaluate::{ApprovalInput, Evaluation};
@@ -134,13 +134,14 @@ impl Replay<'_> {
         };
         // Rule names are not compared for denials. The log may name a near miss, whereas the replay names only `forbid`
         // rules.
-        let same_rule =
-            original.verdict == "deny" || original.rule.is_empty() || original.rule == draft_decision.outcome.rule;
+        let same_rule = original.verdict == DecisionKind::Deny
+            || original.rule.is_empty()
+            || original.rule == draft_decision.outcome.rule;
         if original.label() == draft_decision.outcome.label() && same_rule {
             self.counts.unchanged += 1;
             return None;
         }
-        match draft_decision.outcome.permissiveness().cmp(&original.permissiveness()) {
+        match draft_decision.outcome.verdict.cmp(&original.verdict) {
             std::cmp::Ordering::Less => self.counts.tightened += 1,
             std::cmp::Ordering::Greater => self.counts.loosened += 1,
             std::cmp::Ordering::Equal => self.counts.otherwise += 1,
@@ -168,7 +169,11 @@ impl Replay<'_> {
     ) -> Option<DraftDecision> {
         let (approved, rejected) = timeline.approvers(logged.digest, entry.time);
         let approvals = ApprovalInput::Assumed { approved: &approved, rejected: &rejected };
-        let denied = |reason: Reason| Outcome { verdict: "deny", reason: reason.as_str().into(), rule: String::new() };
+        let denied = |reason: Reason| Outcome {
+            verdict: DecisionKind::Deny,
+            reason: reason.as_str().into(),
+            rule: String::new(),
+        };
         let evaluation = match evaluation(&self.ctx.bundles, logged.intent.as_ref()?, approvals, self.draft, entry.time)
         {
             Ok(evaluation) => evaluation?,
@@ -183,11 +188,11 @@ impl Replay<'_> {
             Err(_) => return None,
         };
         let (verdict, reason) = verdict_and_reason(&evaluation.decision);
-        if verdict == "permit" {
+        if verdict == DecisionKind::Permit {
             let exhausted = self.charge_limits(
                 entry.time,
                 &evaluation,
-                timeline.signed || original.is_none_or(|original| original.verdict != "permit"),
+                timeline.signed || original.is_none_or(|original| original.verdict != DecisionKind::Permit),
             );
             if !exhausted.is_empty() {
                 let exhausted = buckets_to_proto(Some(self.draft), &evaluation.buckets, &exhausted);

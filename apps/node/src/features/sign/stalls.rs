@@ -7,10 +7,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use tally_domain::{NodeName, Quorum, Reason, Refusal, RequestId, Tenant};
 use tally_signer::admit::Permit;
-
-/// The session stage that follows the release of this node's partial signature. Leaving then would put the attempt in
-/// doubt, so the node waits.
-const RELEASED_STAGE: &str = "combine";
+use tally_signer::session::RELEASED_STAGE;
 
 /// The peer that a leader has skipped in one call. It skips only one, because all disks may be slow together.
 #[derive(Default)]
@@ -80,7 +77,8 @@ pub enum OnStall {
 }
 
 impl OnStall {
-    /// Completes with the node among `missing` for which the session should no longer wait.
+    /// Completes with the node among `missing` for which the session should no longer wait. A node that has
+    /// released its partial signature keeps waiting, because leaving would put the attempt in doubt.
     pub async fn wait(&self, ctx: &SignContext, stage: &str, missing: &[NodeName]) -> NodeName {
         let delay = timings().disk_stalled;
         match self {

@@ -7,12 +7,12 @@ use std::collections::{BTreeSet, HashMap};
 use tally_audit::event::Verdict;
 use tally_domain::approval;
 use tally_domain::{Approval, ApproverName, Digest, Reason, Refusal, RequestId, Tenant, UnixMillis};
+use tally_policy::DecisionKind;
 
 /// A policy decision, in the form in which a replay compares the logged decision with the draft's.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Outcome {
-    /// `permit`, `deny` or `needs-approval`.
-    pub verdict: &'static str,
+    pub verdict: DecisionKind,
     /// The reason's code.
     pub reason: String,
     /// The rule.
@@ -23,7 +23,7 @@ impl Outcome {
     /// Converts a logged verdict. Returns `None` if the bundle's rules were not evaluated.
     fn from_verdict(verdict: &Verdict) -> Option<Self> {
         let (verdict, reason, rule) = match verdict {
-            Verdict::Permitted { rule } => ("permit", String::new(), rule.clone()),
+            Verdict::Permitted { rule } => (DecisionKind::Permit, String::new(), rule.clone()),
             Verdict::Refused { reason, rule, .. } => {
                 let verdict = match Reason::parse(reason)? {
                     Reason::PolicyDenied
@@ -31,8 +31,8 @@ impl Outcome {
                     | Reason::TxOpaque
                     | Reason::BundleExpired
                     | Reason::VelocityLimit
-                    | Reason::Rejected => "deny",
-                    Reason::ApprovalsRequired => "needs-approval",
+                    | Reason::Rejected => DecisionKind::Deny,
+                    Reason::ApprovalsRequired => DecisionKind::NeedsApproval,
                     _ => return None,
                 };
                 (verdict, reason.clone(), rule.clone())
@@ -41,18 +41,10 @@ impl Outcome {
         Some(Self { verdict, reason, rule })
     }
 
-    /// Ranks the verdict. A higher number is more permissive.
-    pub fn permissiveness(&self) -> u8 {
-        match self.verdict {
-            "permit" => 2,
-            "needs-approval" => 1,
-            _ => 0,
-        }
-    }
-
     /// Verdict and reason.
     pub fn label(&self) -> String {
-        if self.reason.is_empty() { self.verdict.into() } else { format!("{} {}", self.verdict, self.reason) }
+        let verdict = self.verdict.as_str();
+        if self.reason.is_empty() { verdict.into() } else { format!("{verdict} {}", self.reason) }
     }
 }
 
@@ -87,7 +79,7 @@ impl Timeline {
         };
         if !self.signed && self.approvals.iter().any(rejects) {
             let reason = Reason::Rejected.as_str().into();
-            return Some(Outcome { verdict: "deny", reason, rule: String::new() });
+            return Some(Outcome { verdict: DecisionKind::Deny, reason, rule: String::new() });
         }
         Outcome::from_verdict(&logged.verdict)
     }
