@@ -3,7 +3,7 @@
 
 use anyhow::{Context as _, ensure};
 use std::fs::{File, OpenOptions, TryLockError};
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use tally_cli_support::output::UsageError;
@@ -41,16 +41,20 @@ impl ResultFile {
                 path.display()
             ))
         };
+        let unreadable = |error: io::Error| match error.kind() {
+            io::ErrorKind::InvalidData => unrelated_file(),
+            _ => UsageError(format!("cannot read {}: {error}", path.display())),
+        };
         let file = open_locked(path)?;
         // A larger buffer would keep a copy of unrelated content.
         let mut reader = BufReader::with_capacity(1, &file);
         let mut first_line = Zeroizing::new(String::new());
         let expected = heading(import);
-        (&mut reader).take(expected.len() as u64).read_line(&mut first_line).map_err(|_| unrelated_file())?;
+        (&mut reader).take(expected.len() as u64).read_line(&mut first_line).map_err(unreadable)?;
         let found = first_line.strip_prefix("import,").and_then(|id| RequestId::from_hex(id.strip_suffix('\n')?));
         ensure!(found.is_some() || expected.starts_with(first_line.as_str()), unrelated_file());
         let mut entries = String::new();
-        reader.read_to_string(&mut entries).map_err(|_| unrelated_file())?;
+        reader.read_to_string(&mut entries).map_err(unreadable)?;
         // An import that failed immediately leaves only a heading. The next one may reuse the file with other options.
         if let Some(found) = found.filter(|_| !entries.is_empty()) {
             ensure!(found == import || former_ids.contains(&found), unrelated_file());

@@ -15,6 +15,7 @@ use crate::pipeline::{self, ActionLock, Admitted, Call, Request, RunningRequest,
 use crate::state::disk::commit;
 use crate::state::extends;
 use crate::state::freezes::decode_stored;
+use crate::telemetry::causes::tampered;
 use gossip::{announce_to, announce_to_all};
 use prost::Message as _;
 use state::{Announcements, FreezeItem};
@@ -177,7 +178,7 @@ impl Work for UnfreezeWork {
     }
 
     fn response_for_retry(_: &FreezeContext, _: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
-        Ok(Some((UnfreezeCertificate::decode(result).map_err(|_| Reason::Tampered)?, String::new())))
+        Ok(Some((UnfreezeCertificate::decode(result).map_err(tampered("an unfreeze"))?, String::new())))
     }
 
     async fn work(

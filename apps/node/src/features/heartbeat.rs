@@ -23,6 +23,7 @@ use crate::net::wire;
 use crate::state::disk::commit;
 use crate::state::fences::UNCHECKED_HEARTBEATS_MAX;
 use crate::state::{Core, extends};
+use crate::telemetry::causes::log_cause;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tally_audit::checkpoint::{Checkpoint, origin};
@@ -261,10 +262,14 @@ async fn check_heartbeat(
     let bundle = ctx.bundle();
     let roster = bundle.roster();
     let envelope = wire::envelope_from_proto(heartbeat.boot_cert.clone())?;
-    let cert = BootCert::verify(&envelope, roster).map_err(|_| Reason::UnknownNode)?;
+    let cert = BootCert::verify(&envelope, roster)
+        .inspect_err(|error| log_cause("a peer's boot certificate does not verify", error))
+        .map_err(|_| Reason::UnknownNode)?;
     let identity = &roster.node(peer).ok_or(Reason::UnknownNode)?.identity;
     let origin = origin(&roster.cluster, peer);
-    let log = Checkpoint::verify(&heartbeat.checkpoint, &origin, &origin, identity).map_err(|_| Reason::UnknownNode)?;
+    let log = Checkpoint::verify(&heartbeat.checkpoint, &origin, &origin, identity)
+        .inspect_err(|error| log_cause("a peer's checkpoint does not verify", error))
+        .map_err(|_| Reason::UnknownNode)?;
     if cert.node != *peer {
         return Err(Reason::UnknownNode.into());
     }

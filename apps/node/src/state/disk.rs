@@ -8,6 +8,7 @@ pub(super) mod scheduler;
 use crate::state::buckets::BatchReservations;
 use crate::state::replicas::{ForwardToOwner, Replication};
 use crate::state::{Core, old_state};
+use crate::telemetry::causes::log_cause;
 use crate::telemetry::metrics::names;
 use failpoint::{Failpoint, Moment};
 use std::time::Instant;
@@ -28,7 +29,9 @@ const RESERVATION_AHEAD_MAX_MS: u64 = 2 * ISSUED_AT_TOLERANCE_MS;
 /// # Errors
 /// `STORAGE`.
 pub fn spare_bytes(ctx: &Core) -> Result<u64, Refusal> {
-    let stats = crate::blocking::run(|| rustix::fs::statvfs(&ctx.config.data_dir)).map_err(|_| Reason::Storage)?;
+    let stats = crate::blocking::run(|| rustix::fs::statvfs(&ctx.config.data_dir))
+        .inspect_err(|error| log_cause("cannot measure the free space of the data disk", error))
+        .map_err(|_| Reason::Storage)?;
     let [free, total] = [stats.f_bavail, stats.f_blocks].map(|blocks| blocks.saturating_mul(stats.f_frsize));
     // Some file systems report no size at all.
     Ok(if total == 0 { u64::MAX } else { free.saturating_sub(RESERVED_BYTES.min(total / 10)) })

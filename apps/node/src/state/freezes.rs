@@ -1,5 +1,6 @@
 //! The freezes in force, which every request is checked against.
 
+use crate::telemetry::causes::tampered;
 use parking_lot::RwLock;
 use prost::Message as _;
 use std::sync::Arc;
@@ -64,8 +65,8 @@ impl Freezes {
 /// # Errors
 /// `TAMPERED`.
 pub fn decode_stored(by: &NodeName, message: &[u8]) -> Result<SignedFreeze, Refusal> {
-    let message = SignedMessage::decode(message).map_err(|_| Reason::Tampered)?;
+    let message = SignedMessage::decode(message).map_err(tampered("a freeze"))?;
     let body = message.signed.as_ref().ok_or(Reason::Tampered)?;
-    let freeze = Freeze::from_bytes(&body.payload).map_err(|_| Reason::Tampered)?;
+    let freeze = Freeze::from_bytes(&body.payload).map_err(tampered("a freeze"))?;
     Ok(SignedFreeze { imposed_by: by.clone(), freeze, message })
 }

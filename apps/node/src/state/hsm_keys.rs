@@ -1,5 +1,6 @@
 //! Keys in HSMs as this node knows them: its own, and those that other nodes have announced.
 
+use crate::telemetry::causes::tampered;
 use parking_lot::{Mutex, RwLock};
 use prost::Message as _;
 use std::collections::{HashMap, HashSet};
@@ -7,7 +8,7 @@ use std::sync::Arc;
 use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::key::KeyState;
 use tally_domain::roster::Roster;
-use tally_domain::{HsmKeyRecord, KeyName, Material, NodeName, Reason, Refusal, Tenant};
+use tally_domain::{HsmKeyRecord, KeyName, Material, NodeName, Refusal, Tenant};
 use tally_ports::store::Store;
 
 /// A key in an HSM as this node knows it.
@@ -53,9 +54,9 @@ impl HsmKeys {
     pub fn load(store: &dyn Store) -> Result<Self, Refusal> {
         let keys = Self::default();
         for row in store.hsm_keys()? {
-            let record = HsmKeyRecord::from_bytes(&row.record).map_err(|_| Reason::Tampered)?;
+            let record = HsmKeyRecord::from_bytes(&row.record).map_err(tampered("a key's record"))?;
             let certificate = row.certificate.map(|bytes| HsmKeyCertificate::decode(bytes.as_slice())).transpose();
-            keys.put(record, certificate.map_err(|_| Reason::Tampered)?);
+            keys.put(record, certificate.map_err(tampered("a key's certificate"))?);
         }
         Ok(keys)
     }

@@ -2,6 +2,7 @@
 //! or its key is retired.
 
 use crate::net::wire::reply;
+use crate::telemetry::causes::tampered;
 use parking_lot::RwLock;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -41,7 +42,7 @@ impl Keys {
     pub fn load(store: &dyn Store) -> Result<Self, Refusal> {
         let keys = Self::default();
         for row in store.keys()? {
-            let record = KeyRecord::from_bytes(&row.record).map_err(|_| Reason::Tampered)?;
+            let record = KeyRecord::from_bytes(&row.record).map_err(tampered("a key's record"))?;
             keys.put(record, row.state);
         }
         Ok(keys)

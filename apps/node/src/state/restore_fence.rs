@@ -9,10 +9,11 @@
 
 use super::Core;
 use crate::clock::now;
+use crate::telemetry::causes::tampered;
 use prost::Message as _;
 use std::collections::BTreeSet;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
-use tally_domain::{ExactReason, NodeName, Reason, Refusal, UnixMillis};
+use tally_domain::{ExactReason, NodeName, Refusal, UnixMillis};
 use tally_ports::store::{Store, Write};
 use tally_signer::fence::PeerRecord;
 use tokio::sync::watch;
@@ -88,7 +89,8 @@ pub fn backup_restored(ctx: &Core) -> Result<Write, Refusal> {
 }
 
 pub(super) fn own_record(store: &dyn Store, node: &NodeName) -> Result<PeerRecord, Refusal> {
-    PeerRecord::decode(store.peer_state(node)?.unwrap_or_default().as_slice()).map_err(|_| Reason::Tampered.into())
+    Ok(PeerRecord::decode(store.peer_state(node)?.unwrap_or_default().as_slice())
+        .map_err(tampered("a peer's record"))?)
 }
 
 fn may_predate(not_before: UnixMillis, moment: UnixMillis) -> bool {

@@ -1,5 +1,6 @@
 //! Retired and destroyed keys as this node knows them.
 
+use crate::telemetry::causes::tampered;
 use parking_lot::RwLock;
 use prost::Message as _;
 use std::collections::BTreeMap;
@@ -35,8 +36,8 @@ impl KeyRetirements {
         let retirements = Self::default();
         for row in store.key_retirements()? {
             let certificate =
-                RetirementCertificate::decode(row.certificate.as_slice()).map_err(|_| Reason::Tampered)?;
-            let vote = certificate.unverified_vote().map_err(|_| Reason::Tampered)?;
+                RetirementCertificate::decode(row.certificate.as_slice()).map_err(tampered("a retirement"))?;
+            let vote = certificate.unverified_vote().map_err(tampered("a retirement"))?;
             if vote.key != row.key || vote.stage.state_once_certified() != row.state.min(RetirementState::Destroying) {
                 return Err(Reason::Tampered.into());
             }

@@ -16,6 +16,7 @@ use crate::pipeline::Call;
 use crate::pipeline::approval::{self, cancel};
 use crate::pipeline::request::stored_intent;
 use crate::state::hsm_keys::HsmKeyEntry;
+use crate::telemetry::causes::tampered;
 use prost::Message as _;
 use std::sync::Arc;
 use tally_chains::Wallet;
@@ -215,7 +216,8 @@ impl ClientApi {
             .and_then(|r| r.certificate)
             .map(|bytes| KeyCertificate::decode(bytes.as_slice()))
             .transpose()
-            .map_err(|_| refused(Reason::Tampered))?;
+            .map_err(tampered("a key's certificate"))
+            .map_err(refused)?;
         Ok(Response::new(v1::GetKeyResponse {
             key: Some(with_current_state(&self.0, key::encode::key_to_proto(&key_entry, certificate.as_ref()))),
         }))

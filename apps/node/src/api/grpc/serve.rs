@@ -6,6 +6,7 @@ use crate::net::wire::reply::status;
 use crate::net::{deadline, wire};
 use crate::node::Node;
 use crate::pipeline::{Call, Reply};
+use crate::telemetry::causes::tampered;
 use futures_util::FutureExt as _;
 use std::sync::Arc;
 use tally_domain::{ClientId, Reason, Refusal};
@@ -103,7 +104,7 @@ pub async fn await_response<T>(task: JoinHandle<Result<T, Refusal>>) -> Result<R
 
 /// Decodes a response that this node encoded, either during this call or when it stored the request's result.
 pub fn decode_response<T: prost::Message + Default>(bytes: &[u8]) -> Result<Response<T>, Status> {
-    T::decode(bytes).map(Response::new).map_err(|_| refused(Reason::Tampered))
+    T::decode(bytes).map(Response::new).map_err(tampered("a result")).map_err(refused)
 }
 
 /// Decodes an answer, and copies its secret into `field`. The transport frees this copy without erasing it.

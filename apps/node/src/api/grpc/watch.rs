@@ -7,6 +7,7 @@ use crate::net::caller::Caller;
 use crate::net::wire::reply::status;
 use crate::node::Node;
 use crate::pipeline::request::tenants::{self, may_take_slot};
+use crate::telemetry::causes::tampered;
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -150,7 +151,7 @@ impl Watcher {
         let end = self.next.saturating_add(entries.len() as u64);
         let mut request_entries = Vec::new();
         for (index, entry) in (self.next..).zip(&entries) {
-            let event = Event::from_entry(entry).map_err(|_| Reason::Tampered)?;
+            let event = Event::from_entry(entry).map_err(tampered("a log entry"))?;
             let tenant_request =
                 event.request().filter(|(tenant, _)| tenant.as_ref().is_none_or(|t| *t == self.tenant));
             request_entries.extend(tenant_request.map(|(_, id)| (index, id)));

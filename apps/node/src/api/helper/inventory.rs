@@ -12,6 +12,7 @@ use crate::features::{archive, backup};
 use crate::net::wire;
 use crate::node::Node;
 use crate::pipeline::approval;
+use crate::telemetry::causes::tampered;
 use prost::Message as _;
 use std::sync::Arc;
 use tally_channel::Proto;
@@ -132,7 +133,7 @@ async fn machine(node: Arc<Node>, GetMachine(keys): GetMachine) -> Result<Machin
 fn unfreezes(node: &Arc<Node>, _: ListUnfreezes) -> Result<Vec<Proto<Envelope>>, Refusal> {
     let mut open = Vec::new();
     for row in node.store.pending_approvals()? {
-        let envelope = Envelope::decode(row.intent.as_slice()).map_err(|_| Reason::Tampered)?;
+        let envelope = Envelope::decode(row.intent.as_slice()).map_err(tampered("an intent"))?;
         if Intent::read_unverified(&envelope).is_ok_and(|intent| intent.action == Action::Unfreeze) {
             match approval::find_pending(node, &row.tenant, row.request) {
                 Ok(_) => open.push(Proto(Envelope { signatures: Vec::new(), ..envelope })),

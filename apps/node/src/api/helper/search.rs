@@ -4,6 +4,7 @@ use crate::clock::now;
 use crate::features::events::{NodeLog, reader};
 use crate::features::log;
 use crate::node::Node;
+use crate::telemetry::causes::tampered;
 use crate::timings::timings;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -79,7 +80,7 @@ fn read_page(feed: &Arc<Feed>, ReadIndexPage(mut unread): ReadIndexPage) -> Resu
 pub async fn checkpoint(node: &Node) -> Result<Checkpoint, Refusal> {
     let (size, note) = log::checkpoint::note(&node.log).await?;
     let name = origin(&node.boot.cluster, node.name());
-    let signed =
-        checkpoint::Checkpoint::verify(&note, &name, &name, &node.hsm.identity()).map_err(|_| Reason::Tampered)?;
+    let signed = checkpoint::Checkpoint::verify(&note, &name, &name, &node.hsm.identity())
+        .map_err(tampered("the checkpoint"))?;
     Ok(Checkpoint { node: node.name().clone(), size, root: signed.root.0, note })
 }

@@ -13,6 +13,7 @@ use crate::net::caller::Caller;
 use crate::net::deadline;
 use crate::pipeline::state::contents::UploadChunk;
 use crate::randomness::fresh_rng;
+use crate::telemetry::causes::tampered;
 use prost::Message as _;
 use rand::Rng as _;
 use serde_json::{Value, json};
@@ -189,5 +190,5 @@ async fn signed(
         done = timeout_at(until, work) => done.map_err(timed_out)?,
     };
     let bytes = done.map_err(|_| refused(Reason::Bug.into()))?.map_err(refused)?;
-    v1::SignResponse::decode(bytes.as_slice()).map_err(|_| refused(Reason::Tampered.into()))
+    v1::SignResponse::decode(bytes.as_slice()).map_err(tampered("a result")).map_err(|reason| refused(reason.into()))
 }

@@ -4,13 +4,14 @@ use super::ArchiveContext;
 use crate::clock::now;
 use crate::features::events;
 use crate::state::old_state;
+use crate::telemetry::causes::tampered;
 use prost::Message as _;
 use std::fmt;
 use tally_audit::event::Event;
 use tally_domain::dsse::Envelope;
 use tally_domain::reservation::horizon_ms;
 use tally_domain::time::{CLOCK_TOLERANCE_MS, format_duration};
-use tally_domain::{Edition, Intent, Reason, Refusal, RequestId, SinkName, UnixMillis};
+use tally_domain::{Edition, Intent, Refusal, RequestId, SinkName, UnixMillis};
 use tally_ports::store::TreeHashes as _;
 
 /// A reason to keep entries whose retention has ended.
@@ -70,7 +71,7 @@ pub(super) fn written_by(ctx: &ArchiveContext, end: u64) -> Result<UnixMillis, R
         return Ok(time);
     }
     for index in (0..u64::BITS - 1).map(|bit| last + (1 << bit) - 1).take_while(|index| *index < size) {
-        let time = Event::from_entry(&ctx.audit_log.entry(index)?).map_err(|_| Reason::Tampered)?.time;
+        let time = Event::from_entry(&ctx.audit_log.entry(index)?).map_err(tampered("a log entry"))?.time;
         if is_plausible(&time) {
             return Ok(time);
         }
@@ -134,8 +135,8 @@ fn pending_request(ctx: &ArchiveContext, end: u64) -> Result<Option<RequestId>, 
     let entries = ctx.store.archive_marks()?.first_stored..end;
     for row in ctx.store.pending_approvals()? {
         let first = ctx.events.sinks().outbox.origin(&row.tenant, &row.request)?.and_then(|origin| origin.first_entry);
-        let envelope = Envelope::decode(row.intent.as_slice()).map_err(|_| Reason::Tampered)?;
-        let content_id = Intent::read_unverified(&envelope).map_err(|_| Reason::Tampered)?.content_id();
+        let envelope = Envelope::decode(row.intent.as_slice()).map_err(tampered("an intent"))?;
+        let content_id = Intent::read_unverified(&envelope).map_err(tampered("an intent"))?.content_id();
         let content = content_id.map(|id| ctx.store.content_entry(&id)).transpose()?.flatten();
         if first.is_none_or(|first| first < end) || content.is_some_and(|entry| entries.contains(&entry)) {
             return Ok(Some(row.request));

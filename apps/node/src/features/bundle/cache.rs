@@ -3,6 +3,7 @@
 
 use crate::clock::now;
 use crate::features::bundle::{self, BundleContext};
+use crate::telemetry::causes::tampered;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
@@ -44,8 +45,10 @@ pub fn load_stored(ctx: &BundleContext, digest: &Digest) -> Result<Arc<Bundle>, 
     }
     let bytes = bundle::bytes(ctx, digest)?;
     let load = || SignedBundle::from_bytes(&bytes)?.verify(Trust::PreviouslyVerified(*digest), now());
-    let loaded = crate::blocking::run(load).ok().filter(|loaded| loaded.header().cluster == ctx.boot.cluster);
-    let loaded = Arc::new(loaded.ok_or(Reason::Tampered)?);
+    let loaded = crate::blocking::run(load).map(Arc::new).map_err(tampered("a bundle"))?;
+    if loaded.header().cluster != ctx.boot.cluster {
+        return Err(Reason::Tampered.into());
+    }
     ctx.loaded.share(&loaded);
     let mut recent = ctx.loaded.recent.lock();
     recent.push_front(loaded.clone());

@@ -9,6 +9,7 @@ use crate::features::bundle::{
     self, BundleContext, BundleState, KnownBundle, collect, consents, polls, propose, renewal, revote, transfer, vote,
 };
 use crate::net::wire;
+use crate::telemetry::causes::tampered;
 use crate::timings::timings;
 use futures_util::future::join_all;
 use prost::Message as _;
@@ -97,7 +98,7 @@ async fn announce_to(
     query: &Query,
 ) -> Result<Answer, Refusal> {
     let decode_veto =
-        |bytes: &Vec<u8>| SignedMessage::decode(bytes.as_slice()).map_err(|_| Refusal::from(Reason::Tampered));
+        |bytes: &Vec<u8>| SignedMessage::decode(bytes.as_slice()).map_err(tampered("a veto")).map_err(Refusal::from);
     // The peer would refuse the whole call for a veto that names another version.
     let vetoes = known.vetoes.iter().filter(|veto| veto.bundle == known.row.bundle);
     let vetoes = vetoes.map(|veto| decode_veto(&veto.message)).collect::<Result<Vec<_>, _>>()?;
@@ -119,7 +120,7 @@ async fn announce_to(
 
 fn certificate(known: &KnownBundle) -> Result<Option<BundleCertificate>, Refusal> {
     let decode = |(bytes, _): &(Vec<u8>, _)| BundleCertificate::decode(bytes.as_slice());
-    known.row.activated.as_ref().map(decode).transpose().map_err(|_| Reason::Tampered.into())
+    Ok(known.row.activated.as_ref().map(decode).transpose().map_err(tampered("a bundle's certificate"))?)
 }
 
 /// Handles a peer's announcement of a bundle. Fetches the bundle if it is new and records its vetoes. Then activates

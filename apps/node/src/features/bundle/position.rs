@@ -1,11 +1,12 @@
 //! What this node has signed about the successors of the active bundle, read from its store.
 
 use crate::features::bundle::{BundleContext, revote};
+use crate::telemetry::causes::tampered;
 use prost::Message as _;
 use tally_domain::activation::rounds::{NO_ROUND, Round, VoteKind, Voter};
 use tally_domain::activation::{BundleCertificate, BundleName};
 use tally_domain::boot::SignedMessage;
-use tally_domain::{Edition, Reason, Refusal};
+use tally_domain::{Edition, Refusal};
 use tally_policy::Bundle;
 use tally_ports::store::RoundRow;
 
@@ -40,7 +41,7 @@ impl Position {
         let voted = self.voter.voted.filter(|voted| voted.bundle == bundle);
         let mut rows = self.rows.iter().filter(|row| row.kind == self.voter.kind && Some(row.round) == voted);
         let bytes = rows.find_map(|row| row.proof.as_deref()).unwrap_or_default();
-        Ok(BundleCertificate::decode(bytes).map_err(|_| Reason::Tampered)?.votes)
+        Ok(BundleCertificate::decode(bytes).map_err(tampered("a bundle's certificate"))?.votes)
     }
 
     /// Whether this node has signed for the bundle in any round.

@@ -6,6 +6,7 @@ use crate::features::bundle::collect::collect;
 use crate::features::bundle::query::NODE_SEPARATOR;
 use crate::features::bundle::{self, BundleContext, BundleState, editions, membership, revote};
 use crate::state::disk::commit;
+use crate::telemetry::causes::log_cause;
 use prost::Message as _;
 use std::sync::Arc;
 use tally_audit::event::{BundleEvent, EventBody};
@@ -226,7 +227,11 @@ pub async fn activate_certified(
     certificate.verify(active.roster()).map_err(|_| protocol_violation())?;
     revote::check_certificate(ctx, &active, certificate, &vote)?;
     let signed = SignedBundle::from_bytes(bytes).map_err(|_| protocol_violation())?;
-    let next = verify_successor(ctx, signed, &active).await.map_err(|_| protocol_violation())?;
+    let next = verify_successor(ctx, signed, &active).await.map_err(|refusal| {
+        let cause = refusal.metadata.get("detail").map_or(refusal.reason.as_str(), String::as_str);
+        log_cause("cannot load a certified bundle", &cause);
+        protocol_violation()
+    })?;
     if (next.version(), next.digest()) != (name.version, name.digest) {
         return Err(protocol_violation());
     }

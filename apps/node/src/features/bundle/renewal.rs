@@ -3,6 +3,7 @@
 
 use crate::clock::now;
 use crate::features::bundle::{self, BundleContext, BundleState, KnownBundle};
+use crate::telemetry::causes::tampered;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use tally_domain::activation::BundleName;
@@ -51,9 +52,9 @@ fn outline(ctx: &BundleContext, row: &BundleRow) -> Result<Outline, Refusal> {
     if let Some(cached) = ctx.renewals.outlines.lock().get(&digest) {
         return Ok(*cached);
     }
-    let signed = SignedBundle::from_bytes(&bundle::bytes(ctx, &digest)?).map_err(|_| Reason::Tampered)?;
+    let signed = SignedBundle::from_bytes(&bundle::bytes(ctx, &digest)?).map_err(tampered("a bundle"))?;
     let validity = signed.header().validity.ok_or(Reason::Tampered)?;
-    let outline = Outline { validity, files_digest: signed.files_digest().map_err(|_| Reason::Tampered)? };
+    let outline = Outline { validity, files_digest: signed.files_digest().map_err(tampered("a bundle"))? };
     ctx.renewals.outlines.lock().insert(digest, outline);
     Ok(outline)
 }

@@ -6,6 +6,7 @@ use crate::features::bundle::query::Step;
 use crate::features::bundle::{
     self, BundleContext, BundleState, KnownBundle, consents, editions, membership, propose, renewal, revote,
 };
+use crate::telemetry::causes::tampered;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tally_domain::activation::BundleName;
@@ -37,7 +38,7 @@ impl Candidate {
         let next = if let Some(verified) = ctx.proposals.successor_by_digest(active.digest(), name.digest) {
             verified
         } else {
-            let signed = SignedBundle::from_bytes(&bundle::bytes(ctx, &name.digest)?).map_err(|_| Reason::Tampered)?;
+            let signed = SignedBundle::from_bytes(&bundle::bytes(ctx, &name.digest)?).map_err(tampered("a bundle"))?;
             propose::verify_successor(ctx, signed, &active).await?
         };
         Ok(Self { name, known, change: membership::change(&active, &next)?, active, next })

@@ -7,6 +7,7 @@ use crate::features::bundle::query::{Answer, Query, Step};
 use crate::features::bundle::stance::Candidate;
 use crate::features::bundle::{self, BundleContext, revote};
 use crate::state::disk::commit;
+use crate::telemetry::causes::tampered;
 use prost::Message as _;
 use std::sync::Arc;
 use tally_audit::event::{BundleEvent, EventBody};
@@ -61,7 +62,7 @@ async fn decide(
     let known = bundle::find(ctx, name)?.ok_or(Reason::BundleNotFound)?;
     // A collecting node of 0.3.0 needs the vote even if the bundle is active here by now.
     if let (Step::VoteWithoutRound, Some(voted), Some(_)) = (query.step, &known.row.vote, &known.row.activated) {
-        return SignedMessage::decode(voted.as_slice()).map(Some).map_err(|_| Reason::Tampered.into());
+        return Ok(SignedMessage::decode(voted.as_slice()).map(Some).map_err(tampered("a bundle's vote"))?);
     }
     let candidate = Candidate::load(ctx, known).await?;
     let voter = position.voter;

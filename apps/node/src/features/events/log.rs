@@ -5,6 +5,7 @@ use crate::features::bundle::simulate::evaluation;
 use crate::features::events::EventsContext;
 use crate::features::log::history::first_index_since;
 use crate::pipeline::request::{content, tenants};
+use crate::telemetry::causes::tampered;
 use prost::Message as _;
 use std::sync::Arc;
 use tally_audit::event::LoggedSignature;
@@ -210,7 +211,7 @@ impl Log for NodeLog {
             SignResult::from_log(&with_content.unwrap_or(intent), signatures)
         };
         let result = match self.ctx.sinks.outbox.result(tenant, &request)? {
-            Some(stored) => Some(SignResult::decode(stored.as_slice()).map_err(|_| Reason::Tampered)?),
+            Some(stored) => Some(SignResult::decode(stored.as_slice()).map_err(tampered("a result"))?),
             None => only_store_errors(intent()?.map(rebuild).transpose())?.flatten(),
         };
         let Some(SignResult { signed_payload, transaction_id, .. }) = result else { return Ok(None) };

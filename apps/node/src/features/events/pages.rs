@@ -5,6 +5,7 @@ use super::sink::ConfiguredSink;
 use super::{EventsContext, NodeLog, reader};
 use crate::config::SinkKind;
 use crate::pipeline::approval::{find_pending, stored_approvals};
+use crate::telemetry::causes::log_cause;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
@@ -48,7 +49,10 @@ pub(super) fn register(ctx: &Arc<EventsContext>) {
     let handlers = ctx.helpers.outgoing.handlers();
     handlers.on_blocking(ctx, |ctx, FindStart(id)| ctx.sinks.get(id, SinkKind::delivers_events)?.find_start(ctx));
     handlers.on(&readers, |readers, call: ReadEvents| async move {
-        let pool = LOW_PRIORITY.as_ref().map_err(|_| Reason::Bug)?;
+        let pool = LOW_PRIORITY
+            .as_ref()
+            .inspect_err(|error| log_cause("cannot start the threads that read events", error))
+            .map_err(|_| Reason::Bug)?;
         pool.spawn_blocking(move || read(&readers, &call)).await.map_err(|_| Reason::Bug)?
     });
 }

@@ -1,11 +1,12 @@
 //! Tracks which peers have received each freeze and unfreeze.
 
+use crate::telemetry::causes::tampered;
 use parking_lot::{Mutex, RwLock};
 use prost::Message as _;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use tally_domain::freeze::{Unfreeze, UnfreezeCertificate};
-use tally_domain::{Digest, FreezeName, NodeName, Reason, Refusal};
+use tally_domain::{Digest, FreezeName, NodeName, Refusal};
 use tally_ports::store::Store;
 use tally_signer::freeze::Freezes;
 
@@ -43,7 +44,8 @@ impl Announcements {
     pub fn load(store: &dyn Store) -> Result<Self, Refusal> {
         let mut unfreezes = BTreeMap::new();
         for row in store.unfreezes()? {
-            let certificate = UnfreezeCertificate::decode(row.certificate.as_slice()).map_err(|_| Reason::Tampered)?;
+            let certificate =
+                UnfreezeCertificate::decode(row.certificate.as_slice()).map_err(tampered("an unfreeze"))?;
             unfreezes.insert(row.intent, Arc::new(certificate));
         }
         Ok(Self { unfreezes: RwLock::new(unfreezes), ..Self::default() })

@@ -7,6 +7,7 @@ use crate::features::kek::{KekContext, with_kek};
 use crate::net::wire::reply;
 use crate::pipeline::{self, Admitted, Call, LogPermit, Reply, RunningRequest, Work};
 use crate::state::disk::commit;
+use crate::telemetry::causes::tampered;
 use prost::Message as _;
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,7 +43,7 @@ fn admit(
 ) -> Admitted<Wrap> {
     with_kek(ctx, verified, |verified, kek| {
         // The stored results of wrap, unwrap, rewrap and data key generation can all be decoded as a `WrapResponse`.
-        let previous = previous.map(v1::WrapResponse::decode).transpose().map_err(|_| Reason::Tampered)?;
+        let previous = previous.map(v1::WrapResponse::decode).transpose().map_err(tampered("a result"))?;
         let previous = previous.as_ref().map(|b| b.wrapped.as_slice());
         Ok((admit_wrap(verified, kek, attached, previous, ctx.name(), &ctx.bundle(), now())?, Wrap))
     })

@@ -14,6 +14,7 @@ use crate::features::log::history;
 use crate::pipeline::{self, ActionLock, Admitted, Call, RunningRequest, Work};
 use crate::randomness::fresh_rng;
 use crate::state::keys::KeyEntry;
+use crate::telemetry::causes::tampered;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -86,7 +87,7 @@ impl Import {
             let mut others: BTreeMap<_, _> =
                 ctx.keys.all().into_iter().map(|entry| (entry.record.name.clone(), entry.record)).collect();
             for row in ctx.store.keys()? {
-                let record = KeyRecord::from_bytes(&row.record).map_err(|_| Reason::Tampered)?;
+                let record = KeyRecord::from_bytes(&row.record).map_err(tampered("a key's record"))?;
                 others.insert(record.name.clone(), Arc::new(record));
             }
             others.remove(name);

@@ -10,6 +10,7 @@ use crate::pipeline::Request;
 use crate::pipeline::request::{self, decisions};
 use crate::state::disk::commit;
 use crate::state::hsm_keys::HsmKeyEntry;
+use crate::telemetry::causes::tampered;
 use prost::Message as _;
 use std::sync::Arc;
 use tally_audit::event::IntentSender;
@@ -169,5 +170,5 @@ fn records_with_home_first(
 
 fn stored_intent(ctx: &KeyContext, entry: &HsmKeyEntry) -> Result<Envelope, Refusal> {
     let row = ctx.store.hsm_key(&entry.record.name)?.ok_or(Reason::Tampered)?;
-    Envelope::decode(row.intent.as_slice()).map_err(|_| Reason::Tampered.into())
+    Ok(Envelope::decode(row.intent.as_slice()).map_err(tampered("an intent"))?)
 }

@@ -7,6 +7,7 @@ use crate::features::log::LogContext;
 use crate::features::log::state::CheckpointState;
 use crate::net::wire::reply;
 use crate::state::disk::commit;
+use crate::telemetry::causes::tampered;
 use tally_audit::checkpoint::Checkpoint;
 use tally_audit::merkle::{Frontier, leaf_hash};
 use tally_domain::{Reason, Refusal};
@@ -44,7 +45,7 @@ fn load(ctx: &LogContext) -> Result<CheckpointState, Refusal> {
     match ctx.store.checkpoint()? {
         None => Ok(CheckpointState::default()),
         Some(CheckpointRow { size, note, frontier }) => {
-            let frontier = Frontier::from_bytes(&frontier).map_err(|_| Reason::Tampered)?;
+            let frontier = Frontier::from_bytes(&frontier).map_err(tampered("the checkpoint"))?;
             Ok(CheckpointState { frontier, note: Some((size, note)), ..CheckpointState::default() })
         }
     }

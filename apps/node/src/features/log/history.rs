@@ -2,6 +2,7 @@
 
 use crate::net::deadline;
 use crate::state::Core;
+use crate::telemetry::causes::tampered;
 use std::ops::Range;
 use tally_audit::event::{BucketSnapshot, Event, EventBody, IntentSender, Verdict};
 use tally_domain::dsse::{Envelope, content_digest};
@@ -78,7 +79,7 @@ pub fn scan_requests(
             return Ok(());
         }
         for (index, bytes) in (next..).zip(&entries) {
-            let event = Event::from_entry(bytes).map_err(|_| Reason::Tampered)?;
+            let event = Event::from_entry(bytes).map_err(tampered("a log entry"))?;
             if let Some(entry) = to_entry(index, event, &mut last)
                 && !visit(entry)?
             {
@@ -182,7 +183,7 @@ fn search_by_time(ctx: &Core, range: Range<u64>, since: UnixMillis) -> Result<u6
     let Range { start: mut low, end: mut high } = range;
     while low < high {
         let middle = low + (high - low) / 2;
-        let time = Event::from_entry(&ctx.audit_log.entry(middle)?).map_err(|_| Reason::Tampered)?.time;
+        let time = Event::from_entry(&ctx.audit_log.entry(middle)?).map_err(tampered("a log entry"))?.time;
         if time < since { low = middle + 1 } else { high = middle }
     }
     Ok(low)

@@ -7,6 +7,7 @@ use super::{LogContext, checkpoint};
 use crate::net::wire::reply;
 use crate::state::disk::commit;
 use crate::state::restore_fence::is_majority;
+use crate::telemetry::causes::tampered;
 use std::time::Duration;
 use tally_audit::Checkpoint;
 use tally_audit::origin::{IdentityFingerprint, PublicOrigin, RestoreMark};
@@ -92,7 +93,7 @@ async fn sign(ctx: &LogContext) -> Result<SignedNote, Refusal> {
     let key = verifier_key(ctx)?;
     // This checkpoint is committed, so all entries that it covers are on disk.
     let (_, for_peers) = checkpoint::note(ctx).await?;
-    let for_peers = SignedNote::parse(&for_peers).map_err(|_| Reason::Tampered)?;
+    let for_peers = SignedNote::parse(&for_peers).map_err(tampered("the checkpoint"))?;
     let checkpoint = Checkpoint { origin: key.name().to_owned(), ..for_peers.unverified().clone() };
     let signature = ctx.hsm.sign_identity(checkpoint.unsigned_note()).await.map_err(|e| reply::from_hsm_error(&e))?;
     ctx.check_not_fenced()?;

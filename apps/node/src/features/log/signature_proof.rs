@@ -2,6 +2,7 @@
 
 use super::{LogContext, public};
 use crate::blocking;
+use crate::telemetry::causes::tampered;
 use tally_audit::proof::Proof;
 use tally_audit::witness::SignedNote;
 use tally_audit::{Event, EventBody};
@@ -64,7 +65,7 @@ pub fn locate(ctx: &LogContext, tenant: &Tenant, id: RequestId) -> Result<Logged
 pub fn intent(ctx: &LogContext, request: &LoggedRequest) -> Result<Option<Envelope>, Refusal> {
     let Some(first) = request.first_entry else { return Ok(None) };
     for index in (first..request.index).take(INTENT_SEARCH_ENTRIES) {
-        let event = Event::from_entry(&ctx.audit_log.entry(index)?).map_err(|_| Reason::Tampered)?;
+        let event = Event::from_entry(&ctx.audit_log.entry(index)?).map_err(tampered("a log entry"))?;
         if let EventBody::IntentReceived { envelope, digest, .. } = event.body
             && digest == request.reserved_id.intent_digest
         {

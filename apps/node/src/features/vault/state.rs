@@ -5,6 +5,7 @@ use crate::clock::now;
 use crate::features::vault::cvvs::Cvvs;
 use crate::features::vault::data_keys::DataKeys;
 use crate::randomness::fresh_rng;
+use crate::telemetry::causes::tampered;
 use parking_lot::{Mutex, RwLock};
 use rand::Rng as _;
 use std::collections::HashMap;
@@ -137,10 +138,10 @@ impl Vaults {
 
     fn read(&self, domain: &TokenDomain) -> Result<LoadedDomain, Refusal> {
         let row = self.store.token_domain(domain)?.ok_or(Reason::DomainNotFound)?;
-        let spec = DomainSpec::from_bytes(&row.record).map_err(|_| Reason::Tampered)?;
+        let spec = DomainSpec::from_bytes(&row.record).map_err(tampered("a token domain"))?;
         Ok(LoadedDomain {
             domain: domain.clone(),
-            checked_spec: spec.check().map_err(|_| Reason::Tampered)?,
+            checked_spec: spec.check().map_err(tampered("a token domain"))?,
             state: row.state,
             keks: self.store.domain_keks(domain)?,
             data_keys: self.store.data_keys(domain)?,

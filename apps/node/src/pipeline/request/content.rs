@@ -9,6 +9,7 @@ use super::offload_if;
 use crate::net::links::PEER_MESSAGE_MAX_BYTES;
 use crate::pipeline::state::Pipeline;
 use crate::state::disk::commit;
+use crate::telemetry::causes::tampered;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use std::sync::Arc;
 use tally_audit::event::{CONTENT_CHUNK_BYTES, Event, EventBody, IntentSender};
@@ -153,7 +154,7 @@ fn read_chunks(ctx: &Pipeline, id: ContentId, first: u32, count: usize) -> Resul
     let first_entry = ctx.store.content_entry(&id)?.ok_or(Reason::ContentMissing)?;
     let mut bytes = Vec::with_capacity(count * CONTENT_CHUNK_BYTES);
     for entry in ctx.audit_log.entries(first_entry + u64::from(first), count.try_into().map_err(|_| Reason::Bug)?)? {
-        match Event::from_entry(&entry).map_err(|_| Reason::Tampered)?.body {
+        match Event::from_entry(&entry).map_err(tampered("a log entry"))?.body {
             EventBody::Content { id: content_id, chunk } if content_id == id => bytes.extend_from_slice(&chunk),
             _ => break,
         }

@@ -5,6 +5,7 @@
 use super::{content, offload_if};
 use crate::net::wire;
 use crate::pipeline::state::Pipeline;
+use crate::telemetry::causes::tampered;
 use prost::Message as _;
 use tally_domain::{Reason, Refusal};
 use tally_proto::v1;
@@ -16,11 +17,11 @@ use tally_signer::size;
 /// # Errors
 /// `STORAGE`, `TAMPERED`, `CONTENT_MISSING`.
 pub async fn full_result(ctx: &Pipeline, stored: &[u8]) -> Result<v1::SignResponse, Refusal> {
-    let response = wire::result_to_proto(stored).map_err(|_| Reason::Tampered)?;
+    let response = wire::result_to_proto(stored).map_err(tampered("a result"))?;
     if tally_domain::WalletFormat::parse(&response.format).is_none() {
         return Ok(response);
     }
-    let result = SignResult::decode(stored).map_err(|_| Reason::Tampered)?;
+    let result = SignResult::decode(stored).map_err(tampered("a result"))?;
     let source = result.source.as_ref().ok_or(Reason::Tampered)?;
     let is_large = source.detached().is_some() || size::is_long(result.signatures.len());
     let assembled = offload_if(ctx, is_large, async {

@@ -8,6 +8,7 @@ use super::tree::ArchiveWait;
 use super::{AuditLog, ReadError, damaged};
 use crate::blocking;
 use crate::state::archive::ArchiveHandle;
+use crate::telemetry::causes::log_cause;
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -189,7 +190,10 @@ impl ArchiveReader {
             // The caller may have given up.
             drop(sender.send(outcome));
         });
-        thread.map(|_| receiver).map_err(|_| unavailable("the node cannot start a thread"))
+        thread
+            .map(|_| receiver)
+            .inspect_err(|error| log_cause("cannot start a thread to read the archive", error))
+            .map_err(|_| unavailable("the node cannot start a thread"))
     }
 
     fn report(&self, error: &ArchiveError, entry: u64) {

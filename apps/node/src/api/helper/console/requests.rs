@@ -9,6 +9,7 @@ use crate::features::log::history::{LoggedDecision, RequestEvent, scan_requests}
 use crate::features::log::signature_proof::{self, LoggedRequest};
 use crate::node::Node;
 use crate::pipeline::approval;
+use crate::telemetry::causes::tampered;
 use prost::Message as _;
 use std::sync::Arc;
 use tally_audit::event::Verdict;
@@ -49,7 +50,7 @@ pub async fn pending(node: Arc<Node>, GetPending(name): GetPending) -> Result<Pr
 
 pub async fn for_approver(node: Arc<Node>, call: GetForApprover) -> Result<ForApprover, Refusal> {
     let row = approval::find_pending(&node, &call.request.tenant, RequestId(call.request.id))?;
-    let intent = Intent::read_unverified(&Envelope::decode(row.intent.as_slice()).map_err(|_| Reason::Tampered)?)?;
+    let intent = Intent::read_unverified(&Envelope::decode(row.intent.as_slice()).map_err(tampered("an intent"))?)?;
     let verdicts = approval::stored_approvals(&node, &row.tenant, row.request)?;
     let bundle = node.bundle();
     let is_visible = |bucket: &NamedBucket| call.sees_shared_limits || !bundle.is_shared_limit(bucket.limit.as_str());
