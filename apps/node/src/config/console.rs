@@ -20,7 +20,7 @@ pub struct Console {
     pub key: Option<PathBuf>,
     /// The WebAuthn relying party ID for which users create passkeys until the bundle lists this node's console.
     pub rp_id: Option<String>,
-    /// A directory of keys with which the node signs on behalf of anyone who opens the console. For development only.
+    /// A directory of keys with which the console signs on behalf of anyone who opens it. For development only.
     pub trial_keys: Option<PathBuf>,
 }
 

@@ -9,7 +9,7 @@ mod requests;
 
 use crate::config::{self, Config};
 use crate::net::deadline;
-use crate::net::helper::NamedFile;
+use crate::net::helper::{Helper, NamedFile, Role};
 use crate::net::tls::{certificates, check_private};
 use crate::node::Node;
 use anyhow::{Context as _, ensure};
@@ -90,7 +90,8 @@ fn serve<C: Call, F: Future<Output = Result<C::Reply, Refusal>> + Send + 'static
 pub fn start(node: &Arc<Node>) -> anyhow::Result<()> {
     let Some(section) = &node.config.console else { return Ok(()) };
     let helper = node.helpers.console.clone();
-    let call = if has_node_key(&node.config, section)? {
+    check_pair(section)?;
+    let call = if section.key.as_ref().is_some_and(|key| helper.is_withheld(key)) {
         tracing::error!("{HAS_NODE_KEY}");
         node.health.measurements().is_console_off = true;
         ServeConsole(None)
@@ -122,19 +123,20 @@ pub fn start(node: &Arc<Node>) -> anyhow::Result<()> {
 /// # Errors
 /// An error message for the operator.
 pub fn check(config: &Config, section: &config::Console) -> anyhow::Result<()> {
-    ensure!(!has_node_key(config, section)?, HAS_NODE_KEY);
+    check_pair(section)?;
+    let helper = Helper::new(Role::Console, config);
+    ensure!(!section.key.as_ref().is_some_and(|key| helper.is_withheld(key)), HAS_NODE_KEY);
     Ok(())
 }
 
-/// Whether the console's key is the node's own, even as a copy. Fails if the console's files are not a valid pair.
-fn has_node_key(config: &Config, section: &config::Console) -> anyhow::Result<bool> {
-    let Some((cert, key)) = section.cert.as_ref().zip(section.key.as_ref()) else { return Ok(false) };
+fn check_pair(section: &config::Console) -> anyhow::Result<()> {
+    let Some((cert, key)) = section.cert.as_ref().zip(section.key.as_ref()) else { return Ok(()) };
     let chain = certificates(cert, "cert").context("[console]")?;
     check_private(key).context("[console]")?;
     let secret = PrivateKeyDer::from_pem_file(key)
         .with_context(|| format!("[console]: cannot read the private key {}", key.display()))?;
-    let pair = CertifiedKey::from_der(chain, secret, &rustls::crypto::aws_lc_rs::default_provider()).context(
+    CertifiedKey::from_der(chain, secret, &rustls::crypto::aws_lc_rs::default_provider()).context(
         "[console]: `key` is not the key of `cert`; use the private key that belongs to that TLS certificate",
     )?;
-    Ok(certificates(&config.tls.cert, "cert").is_ok_and(|own| CertifiedKey::new(own, pair.key).keys_match().is_ok()))
+    Ok(())
 }

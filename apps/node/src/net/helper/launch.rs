@@ -109,8 +109,31 @@ fn pass_listener(shared: &Shared, port: Port, to: &UnixStream) -> io::Result<usi
     Ok(rustix::net::sendmsg(to, &[IoSlice::new(&[0])], &mut attached, SendFlags::empty())?)
 }
 
-pub(super) async fn read_report(from: &mut tokio::net::UnixStream) -> io::Result<Confinement> {
-    Ok(Confinement { has_landlock: from.read_u8().await? == 1, has_seccomp: from.read_u8().await? == 1 })
+/// The launcher has no log, so its report also has an error number, or 0, for each step that may fail.
+pub(super) async fn read_report(from: &mut tokio::net::UnixStream, role: Role) -> io::Result<Confinement> {
+    let confinement = Confinement { has_landlock: from.read_u8().await? == 1, has_seccomp: from.read_u8().await? == 1 };
+    for setting in ["oom_score_adj", "RLIMIT_DATA"] {
+        let number = from.read_u8().await?;
+        if number != 0 {
+            let error = io::Error::from_raw_os_error(number.into());
+            tracing::warn!(helper = role.as_str(), setting, %error, "cannot restrict a helper process's use of memory");
+        }
+    }
+    Ok(confinement)
+}
+
+fn error_number(result: io::Result<()>) -> u8 {
+    let Err(error) = result else { return 0 };
+    error.raw_os_error().and_then(|number| number.try_into().ok()).unwrap_or(u8::MAX)
+}
+
+/// A stricter limit stays as it is.
+fn limit_memory() -> io::Result<()> {
+    if rustix::process::getrlimit(Resource::Data).maximum.is_some_and(|bytes| bytes < MEMORY_MAX_BYTES) {
+        return Ok(());
+    }
+    let limit = Some(MEMORY_MAX_BYTES);
+    Ok(rustix::process::setrlimit(Resource::Data, Rlimit { current: limit, maximum: limit })?)
 }
 
 /// Runs the launcher. Call this while the program has one thread.
@@ -122,15 +145,14 @@ pub fn launch_helper() -> anyhow::Result<Infallible> {
     let role = arguments.next().and_then(|name| Role::parse(name.to_str()?)).context("only a node uses this option")?;
     let folder = arguments.next().map(PathBuf::from);
     let program = helper_path()?;
-    // When memory runs out, the kernel should kill a helper and not the node. A stricter limit stays as it is.
-    let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
-    let limit = Some(MEMORY_MAX_BYTES);
-    let _ = rustix::process::setrlimit(Resource::Data, Rlimit { current: limit, maximum: limit });
+    // When memory runs out, the kernel should kill a helper and not the node.
+    let score_error = error_number(std::fs::write("/proc/self/oom_score_adj", "1000"));
+    let limit_error = error_number(limit_memory());
     tally_sandbox::harden(c"tally-helper")?;
     folder.iter().try_for_each(std::env::set_current_dir)?;
     let Confinement { has_landlock, has_seccomp } =
         tally_sandbox::confine(profile(role), Some(&program), folder.as_deref())?;
-    rustix::io::write(io::stdin(), &[has_landlock.into(), has_seccomp.into()])?;
+    rustix::io::write(io::stdin(), &[has_landlock.into(), has_seccomp.into(), score_error, limit_error])?;
     // SQLite sorts large results in temporary files, and can write nowhere else.
     let error = Command::new(&program).arg(role.as_str()).env("SQLITE_TMPDIR", ".").exec();
     Err(error).with_context(|| format!("cannot execute {}", program.display()))

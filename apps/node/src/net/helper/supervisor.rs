@@ -70,7 +70,7 @@ async fn run_once(shared: &Shared) -> anyhow::Result<()> {
 }
 
 async fn talk(shared: &Shared, mut socket: UnixStream, pid: u32, inodes: Inodes) -> anyhow::Result<()> {
-    let report = timeout(timings().helper_silence, launch::read_report(&mut socket));
+    let report = timeout(timings().helper_silence, launch::read_report(&mut socket, shared.role));
     let confinement = report.await.context("it did not start in time")??;
     let (channel, driver) = Channel::new();
     let watch = async {
