@@ -135,8 +135,8 @@ async fn chain_accepts_transactions_signed_through_stock_clients() {
     let mut total = 0;
     for (program, endpoint) in libraries {
         let paid = pay(program, &cluster, &endpoint, &anvil, 5_000_000);
-        nonce = nonce + 1;
-        total = total + 5_000_000;
+        nonce += 1;
+        total += 5_000_000;
         assert_eq!((&paid["status"], &paid["balance"]), (&1.into(), &total.to_string().into()), "{paid}");
         assert!(paid["from"].as_str().is_some_and(|from| from.eq_ignore_ascii_case(&hot)), "{paid}");
     }
@@ -148,12 +148,12 @@ async fn chain_accepts_transactions_signed_through_stock_clients() {
         let receipt = anvil.send(raw.trim()).await;
         assert_eq!((&receipt["status"], &receipt["to"]), (&"0x1".into(), &ERC20_ADDRESS.into()));
         assert_eq!(receipt["from"], hot.to_lowercase());
-        nonce = nonce + 1;
-        total = total + micro;
+        nonce += 1;
+        total += micro;
     }
     let (used, moved) = check_all_content_types(&client, &anvil, &hot, nonce).await;
-    nonce = nonce + used;
-    total = total + moved;
+    nonce += used;
+    total += moved;
     assert_eq!(anvil.balance(VENDOR).await, total);
     assert_eq!(anvil.balance(&hot).await, 2_000_000_000 - total);
 

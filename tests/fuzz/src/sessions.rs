@@ -48,7 +48,7 @@ pub fn session(bytes: &[u8]) -> Verdict {
         let length = usize::from(u16::from_be_bytes([*high, *low])).min(tail.len());
         let (message, tail) = tail.split_at(length);
         rest = tail;
-        message_count = message_count + 1;
+        message_count += 1;
         let mut out = Output::default();
         match session.message(fixture, &peer, message, &mut out) {
             Ok(Some(done)) => return check_output(fixture, &done),

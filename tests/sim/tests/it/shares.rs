@@ -20,8 +20,8 @@ fn latest_epoch_always_has_its_shares_and_a_healed_cluster_resumes() {
     for seed in seeds(15) {
         let mut changes = ShareChangeRun::new(&clusters[seed as usize % clusters.len()], seed);
         assert_eq!(changes.run(EVENTS), Ok(()), "SIM_SEED={seed}");
-        runs = runs + 1;
-        certified = certified + changes.certified.len();
+        runs += 1;
+        certified += changes.certified.len();
     }
     assert!(runs == 1 || certified >= 2 * runs, "the faults let too little happen: {certified} in {runs} runs");
 }

@@ -99,8 +99,7 @@ async fn stream_events(
             break;
         }
         let read = tokio::task::spawn_blocking(move || (log.page(from, end), log)).await.map_err(|_| Reason::Bug)?;
-        let page;
-        page = read.0?;
+        let page = read.0?;
         log = read.1;
         for events in page.events.chunks(MESSAGE_EVENTS) {
             send(events, events.last().map_or(Cursor::plain(from), |last| last.resume_at)).await;

@@ -74,7 +74,7 @@ fn rank(mut peers: Vec<Measured>) -> BTreeMap<NodeName, usize> {
         if let Some(time) = *round_trip {
             let nearest: &mut Duration = nearest_of_rank.get_or_insert(time);
             if time > *nearest + *nearest / 4 + MARGIN {
-                rank = rank + 1;
+                rank += 1;
                 *nearest = time;
             }
         }
