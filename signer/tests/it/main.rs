@@ -8,6 +8,7 @@
     reason = "tests fail loudly"
 )]
 
+mod abandoned;
 mod admission;
 mod approvals;
 mod ballots;
