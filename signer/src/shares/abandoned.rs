@@ -23,7 +23,9 @@ impl LaterAttempt {
     /// Looks for such a key in the reports of the pending record's holders.
     pub fn find(pending: &KeyRecord, reports: &Reports, roster: &Roster) -> Option<Self> {
         let active_at = |holder| {
-            let certificate = &reports.get(holder)?.certificate.as_ref()?.holders;
+            // A node without a share may have learnt the record from one malicious holder.
+            let report = reports.get(holder).filter(|report| report.has_share)?;
+            let certificate = &report.certificate.as_ref()?.holders;
             let record = roster.verify_with_history(|past_roster| certificate.verify(past_roster)).ok()?;
             Some((record, certificate))
         };

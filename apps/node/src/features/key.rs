@@ -29,6 +29,7 @@ use crate::randomness::fresh_rng;
 use crate::state::disk::commit;
 use crate::state::extends;
 use crate::state::keys::KeyEntry;
+use crate::telemetry::causes::tampered;
 use crate::timings::timings;
 use futures_util::future::join_all;
 use prost::Message as _;
@@ -318,8 +319,8 @@ pub fn certificate_for(
         return Err(Reason::KeyExists.into());
     }
     let row = ctx.store.key(&entry.record.name)?.ok_or(Reason::KeyNotFound)?;
-    let certificate =
-        KeyCertificate::decode(row.certificate.unwrap_or_default().as_slice()).map_err(|_| Reason::Tampered)?;
+    let certificate = KeyCertificate::decode(row.certificate.unwrap_or_default().as_slice())
+        .map_err(tampered("a key's certificate"))?;
     Ok(v1::ProposeKeyResponse {
         certificate: certificate.signed_records.iter().map(wire::signed_message_to_proto).collect(),
     })

@@ -151,8 +151,8 @@ pub async fn after_session(ctx: &KeyContext, name: &KeyName, before: Option<KeyR
     }
 }
 
-/// Destroys the sealing key of a pending share that another request has replaced. The share of an abandoned
-/// import belongs to a key that holds funds, and copies of the database may still contain it.
+/// Destroys the sealing key of a pending share that another request has replaced. The share of an abandoned import
+/// belongs to a key that holds funds, and copies of the database may still contain it.
 pub async fn erase_replaced(ctx: &KeyContext, replaced: &KeyRecord, current: &KeyRecord) {
     if replaced.request_id == current.request_id {
         return;
