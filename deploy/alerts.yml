@@ -99,19 +99,19 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} went down {{ $value }} times while verifying messages from {{ $labels.peer }}"
-          description: "Power failures under load raise this count for all peers. If only one peer is affected, or there is no other explanation, an attacker may be crashing the node to extract its secrets: read `docs/runbooks/bans.md`. `tally key refresh` resets the count."
+          description: "Power failures under load raise this count for all peers. If only one peer is affected, or there is no other explanation, an attacker may be crashing the node to extract its secrets: read `docs/operate/upgrades.md#interrupted-checks`. `tally key refresh` resets the count."
       - alert: TallyChecksNearBound
         expr: tally_interrupted_checks >= 12 < 16
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} will soon stop signing with {{ $labels.peer }} for a key"
-          description: "It blocks the peer after 16 interrupted checks. `tally node status` names the key; read `docs/runbooks/bans.md`, then run `tally key refresh`."
+          description: "It blocks the peer after 16 interrupted checks. `tally node status` names the key; read `docs/operate/upgrades.md#interrupted-checks`, then run `tally key refresh`."
       - alert: TallyPeerBlocked
         expr: tally_interrupted_checks >= 16
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} no longer signs with {{ $labels.peer }} for a key"
-          description: "Too many checks were interrupted. `tally node status` names the key; read `docs/runbooks/bans.md`, then run `tally key refresh`."
+          description: "Too many checks were interrupted. `tally node status` names the key; read `docs/operate/upgrades.md#interrupted-checks`, then run `tally key refresh`."
       - alert: TallyShareLost
         expr: max by (node) (tally_shares_lost) > 0
         labels: { severity: page }

@@ -1,4 +1,4 @@
-//! Decides whether a session may check a peer's messages (S-3.16, `docs/runbooks/bans.md`).
+//! Decides whether a session may check a peer's messages (S-3.16, `docs/operate/upgrades.md`).
 //!
 //! The outcome of an oblivious transfer (OT) check of the legacy ECDSA engine depends on a secret that lasts for the
 //! key's epoch. A failed check bans the peer, but a node that goes down before the ban is stored forgets it. So a

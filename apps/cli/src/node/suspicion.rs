@@ -2,7 +2,7 @@
 //!
 //! A node checks its peers' threshold ECDSA messages, and bans a peer whose message fails. A check is interrupted if
 //! the node goes down before it has recorded the result. A malicious peer could cause this to escape a ban, so the node
-//! counts the interruptions for each key and peer (`docs/runbooks/bans.md`).
+//! counts the interruptions for each key and peer (`docs/operate/upgrades.md`).
 
 use tally_cli_support::output::field;
 use tally_client::NodeInfo;

@@ -47,8 +47,7 @@ pub struct Export {
     request_id: Option<RequestId>,
     /// The validity period of the request, such as 30m or 8h. Defaults to 5m.
     ///
-    /// The approvals must arrive within this period. The maximum is 24h, or up to 7d if the rule has an
-    /// `@approval_window`.
+    /// The approvals must arrive within this period. The maximum is 24h.
     #[arg(long, value_parser = input::span, value_name = "DURATION")]
     valid_for: Option<u64>,
     /// A free-text note to record with the request in the audit logs.
