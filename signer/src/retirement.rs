@@ -69,7 +69,7 @@ pub(crate) fn threshold_key_facts(key: &KeyRecord) -> Result<KeyFacts, Refusal> 
     Ok(KeyFacts { shape: KeyShape::Threshold(spec), public_key, evm_address })
 }
 
-fn hsm_key_facts(key: &HsmKeyRecord) -> Result<KeyFacts, Refusal> {
+pub(crate) fn hsm_key_facts(key: &HsmKeyRecord) -> Result<KeyFacts, Refusal> {
     let wrong_purpose =
         |detail| Refusal::new(Reason::KeyPurpose).with("purpose", key.purpose.as_str()).with("detail", detail);
     let public = match &key.material {

@@ -19,7 +19,7 @@ use sha2::{Digest as _, Sha256};
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::token::{CardToken, DomainState, TokenDomain};
-use tally_domain::{Digest, ExactReason, Intent, Reason, Refusal};
+use tally_domain::{ActionKind, Digest, ExactReason, Intent, Reason, Refusal};
 use tally_openpgp::{EncryptError, Encryptor, RANDOM_BYTES, RecipientKey};
 use tally_ports::store::tokens::TokenRow;
 use tally_proto::v1;
@@ -133,7 +133,7 @@ impl Export {
     /// # Errors
     /// A [`Refusal`]; `BATCH_ROWS` if the domain holds more cards than the intent allows.
     pub async fn open(ctx: Arc<VaultContext>, call: pipeline::Call) -> Result<Self, Refusal> {
-        pipeline::run(&ctx, call.verify(ExportCall::ACTION.category()).await?, admit).await
+        pipeline::run(&ctx, call.verify(ActionKind::Export).await?, admit).await
     }
 
     /// The rule that permitted it.

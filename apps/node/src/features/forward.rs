@@ -84,7 +84,7 @@ pub async fn forward(
     call: Call,
     request: Arc<v1::ForwardRequest>,
 ) -> Result<v1::ForwardResponse, Refusal> {
-    let call = call.verify(ForwardCall::ACTION.category()).await?;
+    let call = call.verify(ActionKind::Forward).await?;
     let intent = call.verified.intent().clone();
     let outcome =
         pipeline::run(&ctx, call, |ctx, verified, previous| admit(ctx, verified, previous.is_some(), &request)).await;
@@ -177,7 +177,7 @@ impl Work for Forward {
         result: &[u8],
     ) -> Result<Option<Self::Response>, Refusal> {
         // Another node may have the provisional result of an approved forward, and must not report it as in doubt.
-        if !ctx.is_home_of(intent) || intent.action_kind() != ActionKind::Forward {
+        if !ctx.is_home_of(intent) {
             return Ok(None);
         }
         StoredResult::from_bytes(result)?.into_response().map(Some)

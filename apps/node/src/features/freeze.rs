@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::boot::SignedMessage;
 use tally_domain::freeze::{FreezeSpec, IN_FORCE_MAX, Unfreeze, UnfreezeCertificate, UnfreezeSpec};
-use tally_domain::{Action, FreezeId, Intent, NodeName, Reason, Refusal, Scope, Tenant};
+use tally_domain::{ActionKind, FreezeId, Intent, NodeName, Reason, Refusal, Scope, Tenant};
 use tally_proto::v1;
 use tally_signer::admit::VerifiedIntent;
 use tally_signer::approval::with_commitment;
@@ -61,7 +61,7 @@ impl FreezeContext {
 /// # Errors
 /// A [`Refusal`].
 pub async fn freeze(ctx: Arc<FreezeContext>, call: Call) -> Result<v1::FreezeResponse, Refusal> {
-    let request = call.verify(Action::Freeze).await?;
+    let request = call.verify(ActionKind::Freeze).await?;
     let key_owner = match FreezeSpec::from_bytes(&request.verified.intent().content) {
         Ok(FreezeSpec { scope: Scope::Key(key) }) => owner::find(&ctx, &key).await,
         Ok(FreezeSpec { scope: Scope::All }) | Err(_) => None,
@@ -145,7 +145,7 @@ fn check_capacity(ctx: &FreezeContext, tenant: &Tenant, scope: &Scope) -> Result
 /// # Errors
 /// A [`Refusal`]; `PARTICIPANTS` when fewer than a majority of nodes permit it.
 pub async fn unfreeze(ctx: Arc<FreezeContext>, call: Call) -> Result<v1::UnfreezeResponse, Refusal> {
-    let request = call.verify(Action::Unfreeze).await?;
+    let request = call.verify(ActionKind::Unfreeze).await?;
     let verified = request.verified.clone();
     let (certificate, rule) = pipeline::run(&ctx, request, admit_lift).await?;
     let acks = announce_to_all(&ctx, &FreezeItem::Unfreeze(verified.digest())).await;

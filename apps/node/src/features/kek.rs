@@ -18,7 +18,7 @@ use rand::Rng as _;
 use state::Keks;
 use std::sync::Arc;
 use std::time::Duration;
-use tally_domain::{Action, Intent, KekVersion, KeyName, Reason, Refusal};
+use tally_domain::{ActionKind, Intent, KekVersion, KeyName, Reason, Refusal};
 use tally_ports::hsm::{GeneratedKek, HsmError, KekId};
 use tally_signer::admit::VerifiedIntent;
 use tally_signer::kek::{KekPlan, KekView, PlannedKekChange, admit_change_kek, new_version};
@@ -62,7 +62,7 @@ impl KekContext {
 /// # Errors
 /// A [`Refusal`]; `HOME_NODE` when another node has the KEK: this node then logs nothing.
 pub async fn change(ctx: Arc<KekContext>, call: Call) -> Result<Vec<u8>, Refusal> {
-    let request = call.verify(Action::ChangeKek).await?;
+    let request = call.verify(ActionKind::ChangeKek).await?;
     let key = request.verified.intent().key.clone();
     let response = pipeline::run(&ctx, request, admit).await?;
     hsm_backup::wait_until_saved(&ctx.hsm_backup, &key).await.map(|()| response)

@@ -25,7 +25,7 @@ use tally_domain::boot::SignedMessage;
 use tally_domain::key::KeyState;
 use tally_domain::key::end::{KeyRetirement, RetirementCertificate, RetirementState, RetirementVote};
 use tally_domain::reason::Cause;
-use tally_domain::{Digest, Edition, Intent, KeyName, NodeName, Reason, Refusal};
+use tally_domain::{ActionKind, Digest, Edition, Intent, KeyName, NodeName, Reason, Refusal};
 use tally_ports::store::tokens::Vault;
 use tally_proto::v1;
 use tally_signer::admit::{VerifiedIntent, check_sign_times};
@@ -92,7 +92,7 @@ pub async fn retire_or_destroy(
     call: Call,
     kind: KeyRetirement,
 ) -> Result<v1::KeyEnd, Refusal> {
-    let request = call.verify(kind.action()).await?;
+    let request = call.verify(ActionKind::of_category(kind.action())).await?;
     let ctx = &ctx;
     let key = &request.verified.intent().key.clone();
     let rule = if is_certified(ctx, &request.verified, kind).await {

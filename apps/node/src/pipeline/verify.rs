@@ -7,7 +7,7 @@ use crate::pipeline::state::inflight::InflightGuard;
 use std::sync::Arc;
 use tally_audit::event::IntentSender;
 use tally_domain::dsse::Envelope;
-use tally_domain::{Action, ClientId, NodeName, Reason, Refusal};
+use tally_domain::{ActionKind, ClientId, NodeName, Reason, Refusal};
 use tally_proto::v1;
 use tally_signer::admit::VerifiedIntent;
 
@@ -23,13 +23,14 @@ pub struct Call {
 }
 
 impl Call {
-    /// Verifies the caller's intent, which must have the category `action`. Admission checks the exact action.
+    /// Verifies the caller's intent, which must ask for `action`. A call therefore never gets the stored result of
+    /// another action of its category.
     ///
     /// # Errors
     /// As [`decisions::verify_intent`]; `MALFORMED`. The refusal is logged.
-    pub async fn verify(self, action: Action) -> Result<Request, Refusal> {
+    pub async fn verify(self, action: ActionKind) -> Result<Request, Refusal> {
         let request = self.verify_any().await?;
-        if request.verified.intent().action == action {
+        if request.verified.intent().action_kind() == action {
             return Ok(request);
         }
         request.or_log(Err(Refusal::malformed("action"))).await

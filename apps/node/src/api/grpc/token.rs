@@ -21,7 +21,7 @@ use std::sync::Arc;
 use tally_domain::intent::ENVELOPE_MAX_BYTES;
 use tally_domain::key::KeyState;
 use tally_domain::token::DomainState;
-use tally_domain::{Action, KeyName, Reason, Refusal};
+use tally_domain::{Action, ActionKind, KeyName, Reason, Refusal};
 use tally_ports::store::tokens::{RotationKind, RotationState};
 use tally_proto::v1;
 use tally_proto::v1::token_service_server::{TokenService, TokenServiceServer};
@@ -207,7 +207,7 @@ impl TokenApi {
         request: Request<v1::CreateDomainRequest>,
     ) -> Result<Response<v1::CreateDomainResponse>, Status> {
         let ctx = self.0.key.clone();
-        let work = |call: Call, _| async { key::hsm::create(ctx, call.verify(Action::CreateDomain).await?).await };
+        let work = |call: Call, _| async { key::hsm::create(ctx, call.verify(ActionKind::CreateDomain).await?).await };
         let (key_entry, rule) =
             serve(&self.0, request, span!("token", Action::CreateDomain), RunMode::UntilDeadline, work)
                 .await?

@@ -12,7 +12,7 @@ use crate::state::hsm_keys::HsmKeyEntry;
 use std::sync::Arc;
 use tally_domain::intent::ENVELOPE_MAX_BYTES;
 use tally_domain::wrap::BLOB_MAX_BYTES;
-use tally_domain::{Action, KeyName, Material, Reason, SecretBytes};
+use tally_domain::{Action, ActionKind, KeyName, Material, Reason, SecretBytes};
 use tally_proto::v1;
 use tally_proto::v1::key_wrap_service_server::{KeyWrapService, KeyWrapServiceServer};
 use tally_signer::hsm_sign::check_is_home;
@@ -84,7 +84,7 @@ impl KeyWrapApi {
         request: Request<v1::CreateKekRequest>,
     ) -> Result<Response<v1::CreateKekResponse>, Status> {
         let ctx = self.0.key.clone();
-        let work = |call: Call, _| async { key::hsm::create(ctx, call.verify(Action::CreateKek).await?).await };
+        let work = |call: Call, _| async { key::hsm::create(ctx, call.verify(ActionKind::CreateKek).await?).await };
         let (key_entry, rule) =
             serve(&self.0, request, span!("create_kek"), RunMode::UntilDeadline, work).await?.into_inner();
         Ok(Response::new(v1::CreateKekResponse { kek: Some(self.kek_to_proto(&key_entry)?), rule }))

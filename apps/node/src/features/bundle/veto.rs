@@ -13,7 +13,7 @@ use std::time::Duration;
 use tally_domain::activation::rounds::is_veto_final;
 use tally_domain::activation::{BundleName, VetoParams};
 use tally_domain::quorum::quorum_without;
-use tally_domain::{Action, ClientId, Intent, NodeName, Reason, Refusal};
+use tally_domain::{ActionKind, ClientId, Intent, NodeName, Reason, Refusal};
 use tally_policy::{changes, revokes_only_from};
 use tally_proto::v1;
 use tally_signer::admit::VerifiedIntent;
@@ -25,7 +25,7 @@ use tally_signer::veto::admit_veto;
 /// # Errors
 /// A [`Refusal`]. `PARTICIPANTS` means that the veto is stored, but that the bundle may still become active.
 pub async fn veto(ctx: Arc<BundleContext>, call: Call) -> Result<v1::VetoResponse, Refusal> {
-    let (vetoed, rule) = pipeline::run(&ctx, call.verify(Action::VetoPolicy).await?, admit).await?;
+    let (vetoed, rule) = pipeline::run(&ctx, call.verify(ActionKind::VetoPolicy).await?, admit).await?;
     let query = Query::poll(Position::load(&ctx, &ctx.bundle())?.voter.kind);
     let replies = collect::poll(&ctx, vetoed, &query).await?;
     collect::catch_up_if_behind(&ctx, &replies).await;

@@ -11,7 +11,7 @@ use crate::telemetry::causes::tampered;
 use prost::Message as _;
 use std::sync::Arc;
 use std::time::Duration;
-use tally_domain::{Action, Intent, Reason, Refusal, SecretBytes};
+use tally_domain::{Action, ActionKind, Intent, Reason, Refusal, SecretBytes};
 use tally_ports::hsm::HsmError;
 use tally_ports::store::WriteBatch;
 use tally_proto::v1;
@@ -28,7 +28,7 @@ use tally_signer::wrap::{AttachedData, Job, WrapOperation, admit_wrap, returns_p
 pub async fn call(ctx: Arc<KekContext>, call: Call, action: Action, attached: AttachedData) -> Result<Reply, Refusal> {
     // Wrapping never waits for approval, so the request is admitted only once.
     let mut attached = Some(attached);
-    let request = call.verify(action).await?;
+    let request = call.verify(ActionKind::of_category(action)).await?;
     pipeline::run(&ctx, request, |ctx, verified, previous| {
         admit(ctx, verified, previous, attached.take().ok_or(Reason::Bug)?)
     })

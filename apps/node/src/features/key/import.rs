@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::key::import::{ENCRYPTED_SHARE_MAX_BYTES, ImportParams, SplitFile};
 use tally_domain::key::{KeyRecord, KeyState};
-use tally_domain::{Action, ClientId, Intent, KeyName, NodeName, Reason, Refusal};
+use tally_domain::{ActionKind, ClientId, Intent, KeyName, NodeName, Reason, Refusal};
 use tally_mpc::import::DealtShare;
 use tally_proto::v1;
 use tally_signer::admit::VerifiedIntent;
@@ -34,7 +34,7 @@ use tally_signer::session::{self, Members};
 /// # Errors
 /// A [`Refusal`].
 pub async fn import(ctx: Arc<KeyContext>, call: Call, shares: Vec<Vec<u8>>) -> Result<v1::ImportKeyResponse, Refusal> {
-    let request = call.verify(Action::CreateKey).await?;
+    let request = call.verify(ActionKind::ImportKey).await?;
     ctx.check_signer()?;
     // Admission refuses and logs an intent that is not a valid import.
     let params = ImportParams::of(request.verified.intent()).and_then(Result::ok);

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::reason::Class;
 use tally_domain::token::CardToken;
-use tally_domain::{Action, Digest, Intent, Reason, Refusal, SecretBytes, Subject};
+use tally_domain::{Action, ActionKind, Digest, Intent, Reason, Refusal, SecretBytes, Subject};
 use tally_ports::store::tokens::TokenRow;
 use tally_proto::v1;
 use tally_signer::admit::VerifiedIntent;
@@ -95,7 +95,7 @@ pub async fn call(
     action: Action,
     attached: AttachedCard,
 ) -> Result<CardReply, Refusal> {
-    pipeline::run(&ctx, call.verify(action).await?, move |ctx, verified, previous| {
+    pipeline::run(&ctx, call.verify(ActionKind::of_category(action)).await?, move |ctx, verified, previous| {
         admit(ctx, verified, previous, &attached)
     })
     .await

@@ -9,7 +9,7 @@ use prost::Message as _;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::token::{DataKeyNumber, DomainState, IndexKeyNumber};
-use tally_domain::{Action, Edition, Intent, KekNumber, Reason, Refusal};
+use tally_domain::{ActionKind, Edition, Intent, KekNumber, Reason, Refusal};
 use tally_ports::store::tokens::{CursorWrite, KeyWrite, RotationKind, RotationState, VaultWrite};
 use tally_ports::store::{Write, WriteBatch};
 use tally_proto::v1;
@@ -24,7 +24,7 @@ use tally_tokenization::{DomainChange, RotatedKey};
 /// # Errors
 /// A [`Refusal`]; `HOME_NODE` when another node has the domain: this node then logs nothing.
 pub async fn change(ctx: Arc<VaultContext>, call: Call) -> Result<Vec<u8>, Refusal> {
-    let request = call.verify(Action::ChangeDomain).await?;
+    let request = call.verify(ActionKind::ChangeDomain).await?;
     let key = request.verified.intent().key.clone();
     let response = pipeline::run(&ctx, request, admit).await?;
     hsm_backup::wait_until_saved(&ctx.hsm_backup, &key).await.map(|()| response)

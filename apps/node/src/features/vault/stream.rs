@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tally_audit::event::card_tokens_digest;
 use tally_domain::token::{CardToken, TokenDomain};
-use tally_domain::{Action, Intent, Reason, Refusal, SecretBytes};
+use tally_domain::{Action, ActionKind, Intent, Reason, Refusal, SecretBytes};
 use tally_ports::hsm::ROWS_MAX;
 use tally_ports::store::tokens::{CursorWrite, ImportRow, TokenRow, VaultConflict, VaultWrite};
 use tally_ports::store::{StoreError, Write};
@@ -102,7 +102,7 @@ impl CardStream {
     /// # Errors
     /// A [`Refusal`].
     pub async fn open(ctx: &Arc<VaultContext>, call: pipeline::Call, action: Action) -> Result<Self, Refusal> {
-        pipeline::run(ctx, call.verify(action).await?, admit).await
+        pipeline::run(ctx, call.verify(ActionKind::of_category(action)).await?, admit).await
     }
 
     /// The rule that permitted it.

@@ -39,7 +39,7 @@ struct Attached {
 pub async fn update(ctx: Arc<VaultContext>, call: Call, message: v1::UpdateCardRequest) -> Result<Vec<u8>, Refusal> {
     let details = message.details.map(details::from_proto).unwrap_or_default();
     let attached = Attached { salt: message.salt, subject: message.subject, details };
-    let request = call.verify(UpdateCall::ACTION.category()).await?;
+    let request = call.verify(ActionKind::UpdateCard).await?;
     pipeline::run(&ctx, request, move |ctx, verified, _| admit(ctx, verified, &attached)).await
 }
 
@@ -111,9 +111,8 @@ impl Work for Update {
     const LOG_PERMIT: LogPermit = LogPermit::WithOutcome;
 
     /// The work does not run again, so a repeated intent cannot bring back a CVV that has been used.
-    fn response_for_retry(_: &VaultContext, intent: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
-        // The result of another action in the same category is not a response to an update.
-        Ok((intent.action_kind() == ActionKind::UpdateCard).then(|| result.to_vec()))
+    fn response_for_retry(_: &VaultContext, _: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
+        Ok(Some(result.to_vec()))
     }
 
     async fn work(
