@@ -24,7 +24,7 @@ function everyCodeHasWords() {
   const lists = [
     matches(firstCells, /`([A-Z_]+)`/g),
     Object.keys(JSON.parse(source("clients/reasons.json"))),
-    matches(source("libs/domain/src/request/intent/kinds.rs"), /^ {4}\w+ = \d+, "(\w+)", /gm).map(
+    matches(source("libs/domain/src/request/intent/actions.rs"), /^ {8}\w+: "(\w+)", /gm).map(
       (name) => `action ${name}`,
     ),
     indexed.filter((kind) => /^(request|limit|forward|export)\./.test(kind)),
