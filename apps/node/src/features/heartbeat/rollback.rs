@@ -65,11 +65,17 @@ pub fn check_own_signatures(ctx: &HeartbeatContext, peer: &NodeName, signed: v1:
                 );
             }
         }
-        Comparison::Intact => ctx.fences.with_peer(peer, |state| {
-            state.lost_state = None;
-            state.record.has_seen_lost_state = false;
-            state.seen_entries = size;
-        }),
+        Comparison::Intact => {
+            let had_seen_lost_state = ctx.fences.with_peer(peer, |state| {
+                state.lost_state = None;
+                state.seen_entries = size;
+                replace(&mut state.record.has_seen_lost_state, false)
+            });
+            // The peer's heartbeat can end the fence before its acceptance arrives. Until now, requests were missed.
+            if had_seen_lost_state {
+                ctx.fences.note_restore(peer, crate::clock::now());
+            }
+        }
         // The last verdict stands, so an unreadable archive neither stops this node nor lets it resume.
         Comparison::Deferred => ctx.fences.with_peer(peer, |state| state.seen_entries = size),
     }
