@@ -76,10 +76,10 @@ fn dependencies_follow_the_layers_purity_and_the_restricted_crates() {
 
 #[test]
 fn a_dev_dependency_may_point_anywhere_and_a_build_dependency_may_not() {
-    let section = |kind| format!("[{kind}]\ntally-store = {{ path = \"../store\" }}\ntokio = \"1\"\n");
-    let dev = Fixture::new(&[("signer", &section("dev-dependencies")), ("store", "")]);
+    let section = |kind| format!("[{kind}]\ntally-store = {{ path = \"../node/store\" }}\ntokio = \"1\"\n");
+    let dev = Fixture::new(&[("signer", &section("dev-dependencies")), ("node/store", "")]);
     assert!(dev.locations().is_empty());
-    let build = Fixture::new(&[("signer", &section("build-dependencies")), ("store", "")]);
+    let build = Fixture::new(&[("signer", &section("build-dependencies")), ("node/store", "")]);
     assert_eq!(build.locations(), ["signer/Cargo.toml:6: [layers]", "signer/Cargo.toml:7: [layers]"]);
 }
 
@@ -426,24 +426,24 @@ fn a_target_is_tested_exactly_if_it_has_tests_and_no_path_is_compiled_in() {
 
 #[test]
 fn the_crates_and_listeners_of_tallyd_must_match_their_list() {
-    let fixture = Fixture::new(&[("node", ""), ("store", ""), ("agent", "")]);
-    let manifest = "[package]\nname = 'tallyd'\n[dependencies]\ntally-store.path = '../store'\n\
+    let fixture = Fixture::new(&[("node", ""), ("libs/store", ""), ("agent", "")]);
+    let manifest = "[package]\nname = 'tallyd'\n[dependencies]\ntally-store.path = '../libs/store'\n\
                     [dev-dependencies]\ntally-agent.path = '../agent'\n";
     fixture.file("node/Cargo.toml", manifest);
     let listener = "fn serve() { TcpListener::bind(config.listen); }\n";
-    fixture.file("store/src/port.rs", &format!("{listener}#[cfg(test)]\n{listener}"));
+    fixture.file("libs/store/src/port.rs", &format!("{listener}#[cfg(test)]\n{listener}"));
     fixture.file("agent/src/port.rs", listener);
-    let list = "# A comment.\ncrate tallyd\ncrate tally-store\nlistener store/src/port.rs bind(config.listen)\n";
+    let list = "# A comment.\ncrate tallyd\ncrate tally-store\nlistener libs/store/src/port.rs bind(config.listen)\n";
     fixture.file("apps/node/surface.txt", list);
     assert!(fixture.locations().is_empty());
 
-    fixture.file("store/src/port.rs", &listener.repeat(2));
+    fixture.file("libs/store/src/port.rs", &listener.repeat(2));
     fixture.file("apps/node/surface.txt", &list.replace("tally-store", "tally-agent"));
     let findings = fixture.findings();
     let problems: Vec<_> = findings.iter().map(|finding| finding.advice.split_once(':').unwrap().0).collect();
     let expected = [
         "tallyd has no `crate tally-agent`",
-        "`listener store/src/port.rs bind(config.listen)` is new in tallyd",
+        "`listener libs/store/src/port.rs bind(config.listen)` is new in tallyd",
         "`crate tally-store` is new in tallyd",
     ];
     assert_eq!(problems, expected);

@@ -1,8 +1,8 @@
 //! Measures replicas with a large store, on a PostgreSQL server with a synchronous standby. The baselines are the same
 //! store without replicas, and a plain copy of its file.
 //!
-//! Run `cargo bench -p tally-store-replica --bench large_store -- MEGABYTES`. The default is 3000. The temporary directory
-//! needs eight times that space.
+//! Run `cargo bench -p tally-store-replica --bench large_store -- MEGABYTES`. The default is 3000. The temporary
+//! directory needs eight times that space.
 #![allow(clippy::unwrap_used, clippy::print_stdout, missing_docs, reason = "a measuring program, run by hand")]
 
 use futures_util::future::join_all;
