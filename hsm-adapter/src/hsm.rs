@@ -25,7 +25,7 @@ use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tally_domain::dsse::VerifyingKey;
-use tally_domain::{ExactHsmScheme, ExactPublicKey, SecretBytes};
+use tally_domain::{ExactHsmScheme, HsmPublicKey, SecretBytes};
 use tally_ports::Pending;
 use tally_ports::hsm::{
     DataKey, GeneratedKek, Hsm, HsmError, HsmStatus, Isolation, KekId, KeyCheckValue, ObjectId, PinState, SealParams,
@@ -179,7 +179,7 @@ impl Hsm for Pkcs11Hsm {
         self.submit(Operation::DestroyKey, move |worker, attempt| worker.destroy(Key::Sealing(id), attempt))
     }
 
-    fn create_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Pending<Result<ExactPublicKey, HsmError>> {
+    fn create_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Pending<Result<HsmPublicKey, HsmError>> {
         self.submit(Operation::CreateKeyPair, move |worker, _| worker.ensure_signing_key(id, scheme))
     }
 

@@ -19,7 +19,7 @@ use crate::worker_session::seal::NO_CHECK_VALUE;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tally_domain::dsse::VerifyingKey;
-use tally_domain::{ExactHsmScheme, ExactPublicKey, SecretBytes};
+use tally_domain::{ExactHsmScheme, HsmPublicKey, SecretBytes};
 use tally_ports::Pending;
 use tally_ports::hsm::{
     DataKey, GeneratedKek, Hsm, HsmError, HsmStatus, Isolation, KekId, KeyCheckValue, ObjectId, SealParams,
@@ -194,7 +194,7 @@ impl Hsm for HsmPair {
         self.primary.destroy_sealing_key(id)
     }
 
-    fn create_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Pending<Result<ExactPublicKey, HsmError>> {
+    fn create_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Pending<Result<HsmPublicKey, HsmError>> {
         self.primary.create_signing_key(id, scheme)
     }
 

@@ -20,7 +20,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 use supervisor::Supervisor;
 use tally_domain::dsse::VerifyingKey;
-use tally_domain::{ExactHsmScheme, ExactPublicKey, SecretBytes};
+use tally_domain::{ExactHsmScheme, HsmPublicKey, SecretBytes};
 use tally_ports::Pending;
 use tally_ports::hsm::{
     DataKey, GeneratedKek, Hsm, HsmError, HsmStatus, KekId, KeyCheckValue, ObjectId, SealParams, SealingKeyId,
@@ -161,7 +161,7 @@ impl Hsm for RemoteHsm {
         self.call(Operation::DestroyKey, &Request::DestroySealingKey { id: id.0 })
     }
 
-    fn create_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Pending<Result<ExactPublicKey, HsmError>> {
+    fn create_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Pending<Result<HsmPublicKey, HsmError>> {
         self.call(Operation::CreateKeyPair, &Request::CreateSigningKey { id: id.0, scheme: scheme.number() })
     }
 

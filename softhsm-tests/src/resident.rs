@@ -13,7 +13,7 @@ use cryptoki::session::Session;
 use std::path::Path;
 use tally_domain::algorithm::Algorithm;
 use tally_domain::spki::Parts;
-use tally_domain::{Digest, ExactHsmScheme, ExactPublicKey};
+use tally_domain::{Digest, ExactHsmScheme, HsmPublicKey};
 use tally_hsm_adapter::Pkcs11Hsm;
 use tally_ports::hsm::{BreakerState, Hsm, HsmError, ObjectId};
 
@@ -41,7 +41,7 @@ fn to_sign(scheme: ExactHsmScheme, message: &[u8]) -> Vec<u8> {
 }
 
 /// Verifies with libraries that the adapter does not use: AWS-LC and libsecp256k1.
-fn verifies_independently(key: &ExactPublicKey, scheme: ExactHsmScheme, message: &[u8], signature: &[u8]) -> bool {
+fn verifies_independently(key: &HsmPublicKey, scheme: ExactHsmScheme, message: &[u8], signature: &[u8]) -> bool {
     match (scheme, key.parts()) {
         (ExactHsmScheme::EcdsaP256, Parts::Point { x, y }) => {
             let point = [&[4], &x[..], &y].concat();

@@ -8,7 +8,7 @@ use crate::kind::Kind;
 use crate::matrix::{fault_rules_for, is_acceptable};
 use crate::process::{case, wait, wait_until};
 use std::path::Path;
-use tally_domain::{ExactHsmScheme, ExactPublicKey};
+use tally_domain::{ExactHsmScheme, HsmPublicKey};
 use tally_hsm_adapter::{Pkcs11Hsm, provision};
 use tally_ports::hsm::{Hsm, HsmError, ObjectId};
 
@@ -27,7 +27,7 @@ const SCHEME: ExactHsmScheme = ExactHsmScheme::EcdsaP256;
 const EXISTING_KEY: ObjectId = ObjectId([0xff; 16]);
 const DIGEST: [u8; 32] = [7; 32];
 
-fn create(hsm: &Pkcs11Hsm, id: ObjectId) -> Result<ExactPublicKey, HsmError> {
+fn create(hsm: &Pkcs11Hsm, id: ObjectId) -> Result<HsmPublicKey, HsmError> {
     wait(hsm.create_signing_key(id, SCHEME))
 }
 

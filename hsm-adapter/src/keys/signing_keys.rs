@@ -10,7 +10,7 @@ use cryptoki::mechanism::{Mechanism, MechanismType};
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
 use cryptoki::session::Session;
 use tally_domain::algorithm::{Algorithm, Curve, Padding};
-use tally_domain::{ExactHsmScheme, ExactPublicKey, digest_info};
+use tally_domain::{ExactHsmScheme, HsmPublicKey, digest_info};
 use tally_ports::hsm::{HsmError, ObjectId};
 
 const LABEL: &str = "tally-signing";
@@ -151,7 +151,7 @@ fn curve_params(curve: Curve) -> &'static [u8] {
 }
 
 /// Reads a public key from the HSM.
-pub fn read_public_key(session: &Session, id: ObjectId, scheme: ExactHsmScheme) -> Result<ExactPublicKey, Fault> {
+pub fn read_public_key(session: &Session, id: ObjectId, scheme: ExactHsmScheme) -> Result<HsmPublicKey, Fault> {
     let name = || Key::Signing(id, scheme).name();
     let found = find_public_keys(session, id)?;
     let [handle] = found.as_slice() else {
@@ -178,7 +178,7 @@ pub fn read_public_key(session: &Session, id: ObjectId, scheme: ExactHsmScheme) 
         (Algorithm::Ed25519, [Attribute::EcPoint(p), _]) => Some(raw_point(p)),
         _ => None,
     };
-    let key = bytes.and_then(|bytes| ExactPublicKey::from_key(scheme, &bytes).ok());
+    let key = bytes.and_then(|bytes| HsmPublicKey::from_key(scheme, &bytes).ok());
     key.ok_or_else(|| config_error(format!("{} in the HSM is not a valid {scheme} key", name())).into())
 }
 

@@ -14,7 +14,7 @@ use crate::worker_session::Proof;
 use serde::{Deserialize, Serialize};
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::token::Fingerprint;
-use tally_domain::{ExactPublicKey, SecretBytes};
+use tally_domain::{HsmPublicKey, SecretBytes};
 use tally_ports::hsm::{
     DataKey, GeneratedKek, HsmError, HsmStatus, InstalledKey, KeyCheckValue, RecoverableKey, RowCiphertext,
 };
@@ -111,7 +111,7 @@ wire_results! {
         Response::Bytes(bytes) => bytes.to_secret();
     VerifyingKey: |key| Response::Identity(key.to_string()),
         Response::Identity(key) => Self::parse(&key).ok()?;
-    ExactPublicKey: |key| Response::PublicKey(key.into()),
+    HsmPublicKey: |key| Response::PublicKey(key.into()),
         Response::PublicKey(key) => Self::try_from(key).ok()?;
     GeneratedKek: |kek| Response::Kek { check_value: kek.check_value.0, transfer: kek.wrapped_for_standby.clone() },
         Response::Kek { check_value, transfer } => Self { check_value: KeyCheckValue(check_value), wrapped_for_standby: transfer };
@@ -156,7 +156,7 @@ wire_results! {
             wrapped: key.wrapped.clone(),
         },
         Response::RecoverableKey { installed, public_key, carrier, wrapped } => {
-            let public_key = public_key.map(ExactPublicKey::try_from).transpose().ok()?;
+            let public_key = public_key.map(HsmPublicKey::try_from).transpose().ok()?;
             Self { installed: installed.into(), public_key, carrier, wrapped }
         };
 }

@@ -6,7 +6,7 @@
 
 use super::{Bytes, Malformed};
 use serde::{Deserialize, Serialize};
-use tally_domain::{ExactHsmScheme, ExactPublicKey};
+use tally_domain::{ExactHsmScheme, HsmPublicKey};
 use tally_ports::hsm::{
     HomeKey, IndexKeyId, InstalledKey, KekId, KeyCheckValue, ObjectId, RowCiphertext, SealParams, StrictKey, VaultKey,
 };
@@ -147,20 +147,20 @@ impl From<WireInstalledKey> for InstalledKey {
     }
 }
 
-/// [`ExactPublicKey`].
+/// [`HsmPublicKey`].
 #[derive(Serialize, Deserialize)]
 pub struct WirePublicKey {
     scheme: u32,
     spki: Vec<u8>,
 }
 
-impl From<&ExactPublicKey> for WirePublicKey {
-    fn from(key: &ExactPublicKey) -> Self {
+impl From<&HsmPublicKey> for WirePublicKey {
+    fn from(key: &HsmPublicKey) -> Self {
         Self { scheme: key.scheme().number(), spki: key.to_spki() }
     }
 }
 
-impl TryFrom<WirePublicKey> for ExactPublicKey {
+impl TryFrom<WirePublicKey> for HsmPublicKey {
     type Error = Malformed;
 
     fn try_from(key: WirePublicKey) -> Result<Self, Malformed> {

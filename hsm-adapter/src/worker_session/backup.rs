@@ -16,7 +16,7 @@ use crate::raw_mechanism::without_parameters;
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, KeyType, ObjectClass, ObjectHandle};
 use std::cell::RefCell;
-use tally_domain::{ExactHsmScheme, ExactPublicKey, SecretBytes};
+use tally_domain::{ExactHsmScheme, HsmPublicKey, SecretBytes};
 use tally_ports::hsm::{HomeKey, HsmError, InstalledKey, KeyCheckValue, ObjectId, RecoverableKey};
 
 /// Size of the RSA key used to import a carrier key, because HSMs in FIPS mode do not import plaintext keys. The
@@ -117,7 +117,7 @@ impl WorkerSession {
         temporaries: &mut Temporaries,
         key: Key,
         carrier: ObjectHandle,
-    ) -> Result<(Vec<u8>, Option<ExactPublicKey>), Fault> {
+    ) -> Result<(Vec<u8>, Option<HsmPublicKey>), Fault> {
         let session = self.session()?;
         let wrapping = self.wrapping_mechanism(key)?;
         let Key::Signing(_, scheme) = key else {

@@ -3,7 +3,7 @@
 use super::{Attempt, WorkerSession};
 use crate::fault::Fault;
 use crate::keys::{Key, signing_keys};
-use tally_domain::{ExactHsmScheme, ExactPublicKey};
+use tally_domain::{ExactHsmScheme, HsmPublicKey};
 use tally_ports::hsm::{HsmError, ObjectId};
 
 /// Test message, signed with a new key pair to check that its keys match. No client message has this prefix.
@@ -12,7 +12,7 @@ const PROBE: &[u8] = b"tally/v1/signing-probe";
 impl WorkerSession {
     /// Creates a key, or finds the one that an earlier attempt created. Returns the public key, after checking that it
     /// verifies a signature by the private key.
-    pub fn ensure_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Result<ExactPublicKey, Fault> {
+    pub fn ensure_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Result<HsmPublicKey, Fault> {
         self.require_scheme(scheme)?;
         self.create_key(Key::Signing(id, scheme), Attempt::Retry)?;
         let public = {
@@ -30,7 +30,7 @@ impl WorkerSession {
     }
 
     /// Fails unless the public key verifies a signature by the key in the HSM.
-    pub(super) fn check_key_pair(&self, id: ObjectId, public: &ExactPublicKey) -> Result<(), Fault> {
+    pub(super) fn check_key_pair(&self, id: ObjectId, public: &HsmPublicKey) -> Result<(), Fault> {
         let probe = public.scheme().signing_input(PROBE);
         let signature = self.sign_with_client_key(id, public.scheme(), &probe)?;
         public.verify(&probe, &signature).map_err(|_| invalid_signature())

@@ -11,7 +11,7 @@ use alloy_primitives::{Address, hex};
 use serde_json::{Value, json};
 use std::fmt;
 use tally_domain::facts::{Facts, ReservesFacts};
-use tally_domain::{ChainFamily, Digest, Edition, ExactHsmScheme, ExactNetwork, ExactPublicKey, PublicKey};
+use tally_domain::{ChainFamily, Digest, Edition, ExactHsmScheme, ExactNetwork, HsmPublicKey, PublicKey};
 
 /// The longest challenge. It leaves room for a sentence and a nonce, and keeps a Solana message within one packet.
 pub const CHALLENGE_MAX_BYTES: usize = 256;
@@ -214,7 +214,7 @@ impl Challenge {
             (Format::SolanaOffchain, _) => {
                 let key = solana::parse_address(address).ok()?;
                 let signed = solana::with_preamble(&key, &content).ok()?;
-                ExactPublicKey::from_key(ExactHsmScheme::Ed25519, &key).ok()?.verify(&signed, signature).is_ok()
+                HsmPublicKey::from_key(ExactHsmScheme::Ed25519, &key).ok()?.verify(&signed, signature).is_ok()
             }
         };
         is_valid.then_some(())

@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 use tally_domain::algorithm::{Algorithm, Curve};
 use tally_domain::facts::{AddressProof, Facts};
 use tally_domain::{
-    ChainFamily, DerivationPath, Digest, Edition, ExactNetwork, ExactPublicKey, PublicKey, Scheme, WalletFormat,
+    ChainFamily, DerivationPath, Digest, Edition, ExactNetwork, HsmPublicKey, PublicKey, Scheme, WalletFormat,
 };
 
 /// Highest address index that counts as the key's own. Funds sent far beyond the indices in use are lost unless the
@@ -31,7 +31,7 @@ pub struct Wallet {
 impl Wallet {
     /// Builds the wallet of an HSM key, which has no child keys. Returns `None` if neither Bitcoin nor Solana uses the
     /// key's scheme.
-    pub fn from_hsm_key(key: &ExactPublicKey) -> Option<Self> {
+    pub fn from_hsm_key(key: &HsmPublicKey) -> Option<Self> {
         let scheme = match key.scheme().algorithm() {
             Algorithm::Ecdsa(Curve::Secp256k1) => Scheme::EcdsaSecp256k1,
             Algorithm::Ed25519 => Scheme::Ed25519,

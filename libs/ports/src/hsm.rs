@@ -18,7 +18,7 @@ use tally_domain::digest::TaggedHash;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::ids::{Epoch, KeyName, RequestId};
 use tally_domain::secret::SecretBytes;
-use tally_domain::{ExactHsmScheme, ExactPublicKey};
+use tally_domain::{ExactHsmScheme, HsmPublicKey};
 
 /// The `CKA_ID` of a sealing key: the HSM key that encrypts a node's share for one key and epoch. Destroying it
 /// crypto-shreds that share.
@@ -62,7 +62,7 @@ pub trait Hsm: VaultHsm + BackupHsm + Send + Sync {
 
     /// Creates a signing key that never leaves the HSM, or finds the one that an earlier attempt created under this ID.
     /// Returns the public key after a test signature.
-    fn create_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Pending<Result<ExactPublicKey, HsmError>>;
+    fn create_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Pending<Result<HsmPublicKey, HsmError>>;
 
     /// Destroys both halves of a signing key. Succeeds if the key is not there. A standby never has a signing key.
     fn destroy_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Pending<Result<(), HsmError>>;

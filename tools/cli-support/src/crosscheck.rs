@@ -21,7 +21,7 @@ use tally_chains::{Assembled, Decoded, ProducedSignature, ToSign, assemble, deco
 use tally_client::{ListedSignature, Signed};
 use tally_domain::algorithm::{Algorithm, Curve, Padding, RsaSize};
 use tally_domain::spki::Parts;
-use tally_domain::{ChainFamily, Digest, ExactPublicKey, Intent, PayloadKind, Scheme, WalletFormat};
+use tally_domain::{ChainFamily, Digest, HsmPublicKey, Intent, PayloadKind, Scheme, WalletFormat};
 
 /// The length of a compressed secp256k1 point. An Ed25519 public key has 32 bytes.
 const SECP256K1_KEY_BYTES: usize = 33;
@@ -41,9 +41,9 @@ pub fn verify(intent: &Intent, signed: &Signed) -> anyhow::Result<Verification> 
     let decode_threshold = |scheme| decode(kind, scheme, &intent.chain, intent.payload());
     let secp256k1_key = if signed.home.is_some() {
         let unreadable = "cannot parse the public key in the node's answer";
-        let candidates = ExactPublicKey::candidates_from_spki(&signed.public_key).context(unreadable)?;
+        let candidates = HsmPublicKey::candidates_from_spki(&signed.public_key).context(unreadable)?;
         let (key, other_paddings) = candidates.split_first().context(unreadable)?;
-        let verify_as = |key: &ExactPublicKey| {
+        let verify_as = |key: &HsmPublicKey| {
             let decoded = decode_hsm(kind, key.scheme(), &intent.chain, intent.payload())?;
             verify_each(intent, decoded, signed, |to_sign, entry| verify_hsm_signature(key, to_sign, entry))
         };
@@ -176,7 +176,7 @@ fn is_for_evm(kind: PayloadKind) -> bool {
 }
 
 /// Verifies a signature made by an HSM key.
-fn verify_hsm_signature(key: &ExactPublicKey, to_sign: &ToSign, entry: &ListedSignature) -> anyhow::Result<()> {
+fn verify_hsm_signature(key: &HsmPublicKey, to_sign: &ToSign, entry: &ListedSignature) -> anyhow::Result<()> {
     ensure!(entry.public_key == key.to_spki(), "the node's answer names two different HSM keys");
     match (key.scheme().algorithm(), to_sign, key.parts()) {
         (Algorithm::Ecdsa(Curve::Secp256k1), ..) => {

@@ -5,7 +5,7 @@ use anyhow::Context as _;
 use serde_json::{Value, json};
 use tally_chains::Wallet;
 use tally_client::{KeyBacking, KeyInfo};
-use tally_domain::{Backing, DerivationPath, Digest, ExactHsmScheme, ExactPublicKey, Purpose};
+use tally_domain::{Backing, DerivationPath, Digest, ExactHsmScheme, HsmPublicKey, Purpose};
 
 /// The error for a derivation path on an HSM key.
 pub const ONE_ADDRESS: &str =
@@ -37,7 +37,7 @@ pub fn wallet(key: &KeyInfo, account: &DerivationPath) -> anyhow::Result<Wallet>
 }
 
 /// Builds a JSON Web Key. `alg` is set only if the key signs messages as that algorithm specifies.
-pub fn jwk(key: &KeyInfo, public: &ExactPublicKey) -> Value {
+pub fn jwk(key: &KeyInfo, public: &HsmPublicKey) -> Value {
     let mut members = public.jwk_members();
     members.insert("kid", key.name.to_string());
     // Threshold ECDSA adds the EIP-191 prefix to messages, which matches no JOSE algorithm.

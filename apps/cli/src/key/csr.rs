@@ -12,7 +12,7 @@ use tally_cli_support::input;
 use tally_cli_support::output::{CommandOutput, UsageError};
 use tally_client::{Client, ClientError, KeyBacking, KeyDetails, RequestParams};
 use tally_domain::algorithm::{Algorithm, Curve, Padding};
-use tally_domain::{Digest, ExactHsmScheme, ExactPublicKey, ExactPurpose, KeyName, Purpose, RequestId};
+use tally_domain::{Digest, ExactHsmScheme, ExactPurpose, HsmPublicKey, KeyName, Purpose, RequestId};
 use x509_cert::attr::Attributes;
 use x509_cert::der::asn1::{Any, BitString, ObjectIdentifier, Uint};
 use x509_cert::der::pem::LineEnding;
@@ -93,7 +93,7 @@ impl Csr {
 }
 
 /// Returns the public key, if the key can sign a certificate request.
-fn signing_key(details: &KeyDetails) -> Result<ExactPublicKey, UsageError> {
+fn signing_key(details: &KeyDetails) -> Result<HsmPublicKey, UsageError> {
     let why = match (&details.key.backing, ExactPurpose::parse(&details.exact_purpose)) {
         (KeyBacking::Hsm { .. }, Ok(ExactPurpose::Raw | ExactPurpose::Message)) => {
             match details.hsm_public_key().ok_or_else(|| unknown_scheme(details))? {

@@ -5,7 +5,7 @@ use tally_cli_support::output::{CommandOutput, UsageError};
 use tally_cli_support::public_key::jwk;
 use tally_client::{Client, KeyBacking, KeyDetails};
 use tally_domain::jwk::key_set;
-use tally_domain::{ExactPublicKey, ExactPurpose, KeyName, Reason, Scheme};
+use tally_domain::{ExactPurpose, HsmPublicKey, KeyName, Reason, Scheme};
 
 /// The formats in which a public key can be exported.
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
@@ -20,7 +20,7 @@ pub enum Format {
 
 /// Exports the public keys in the given format.
 pub async fn export(client: &Client, names: &[KeyName], format: Format) -> anyhow::Result<CommandOutput> {
-    let mut keys: Vec<(KeyDetails, ExactPublicKey)> = Vec::new();
+    let mut keys: Vec<(KeyDetails, HsmPublicKey)> = Vec::new();
     for name in names {
         if keys.iter().any(|(details, _)| details.key.name == *name) {
             return Err(UsageError(format!("key {name} is named twice")).into());
@@ -40,7 +40,7 @@ pub async fn export(client: &Client, names: &[KeyName], format: Format) -> anyho
     Ok(CommandOutput::success(format!("{document:#}"), document))
 }
 
-fn public_key(details: &KeyDetails, format: Format) -> Result<ExactPublicKey, UsageError> {
+fn public_key(details: &KeyDetails, format: Format) -> Result<HsmPublicKey, UsageError> {
     let key = &details.key;
     let refusal = match (&key.backing, format) {
         (KeyBacking::Kek { .. }, _) => format!("{}: {}", key.name, Reason::KeyNotExportable.sentence()),
@@ -68,9 +68,9 @@ pub(super) fn unknown_scheme(details: &KeyDetails) -> UsageError {
     UsageError(format!("key {name} has the scheme {scheme:?}, which this version does not know: update tally"))
 }
 
-fn pem(keys: &[(KeyDetails, ExactPublicKey)]) -> CommandOutput {
+fn pem(keys: &[(KeyDetails, HsmPublicKey)]) -> CommandOutput {
     let text: String = keys.iter().map(|(_, public)| public.to_pem()).collect();
-    let entry = |(details, public): &(KeyDetails, ExactPublicKey)| {
+    let entry = |(details, public): &(KeyDetails, HsmPublicKey)| {
         let name = details.key.name.as_str();
         let pem = public.to_pem();
         json!({ "name": name, "pem": pem })

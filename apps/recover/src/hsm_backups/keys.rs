@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use tally_backup_format::hsm_backup::{KeyFile, Reader};
 use tally_domain::algorithm::{Algorithm, Curve, Padding};
 use tally_domain::token::{CardToken, DataKeyNumber, TokenDomain};
-use tally_domain::{Digest, ExactPublicKey, Material, SecretBytes};
+use tally_domain::{Digest, HsmPublicKey, Material, SecretBytes};
 use tally_ports::store::hsm_backup::{CardImage, DomainImage};
 use tally_tokenization::DomainSpec;
 use tally_tokenization::bind::{data_key_aad, index_input, row_aad};
@@ -183,7 +183,7 @@ fn check_value(key: &SecretBytes) -> Option<Vec<u8>> {
     cipher(key.expose())?.seal_in_place_append_tag(nonce, Aad::from(CHECK_VALUE_AAD), &mut tag).ok().map(|()| tag)
 }
 
-fn check_key_pair(pkcs8: &SecretBytes, public: &ExactPublicKey) -> Option<()> {
+fn check_key_pair(pkcs8: &SecretBytes, public: &HsmPublicKey) -> Option<()> {
     let der = pkcs8.expose();
     let scheme = public.scheme();
     let rng = aws_lc_rs::rand::SystemRandom::new();

@@ -11,7 +11,7 @@ use crate::base::scheme::{HsmScheme, Purpose};
 use crate::cluster::boot::{BadSignedMessage, SignedMessage};
 use crate::cluster::roster::Roster;
 use crate::crypto::dsse::{Envelope, SigningKey};
-use crate::crypto::exact_key::ExactPublicKey;
+use crate::crypto::hsm_public_key::HsmPublicKey;
 use crate::keys::hsm_object::{KekId, KeyCheckValue, ObjectId};
 pub use crate::records::HsmKeyCertificate;
 use crate::request::intent::{BadIntent, decode_canonical};
@@ -57,7 +57,7 @@ pub struct HsmKeyRecord {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Material {
     /// A signing key's public key and scheme.
-    Signing(ExactPublicKey),
+    Signing(HsmPublicKey),
     /// The first version of a KEK, with purpose [`Purpose::Wrap`]. Only its home node knows the later versions.
     Kek {
         /// The key's ID in the HSM.
@@ -97,7 +97,7 @@ impl HsmKeySpec {
 
 impl HsmKeyRecord {
     /// The public key, if this is a signing key.
-    pub fn public_key(&self) -> Option<&ExactPublicKey> {
+    pub fn public_key(&self) -> Option<&HsmPublicKey> {
         match &self.material {
             Material::Signing(public_key) => Some(public_key),
             Material::Kek { .. } | Material::Tokens { .. } => None,
@@ -191,7 +191,7 @@ impl HsmKeyRecord {
 
 fn signing_material(b: &HsmKeyRecordBody, purpose: ExactPurpose) -> Option<Material> {
     let scheme = ExactHsmScheme::from_number(b.scheme)?;
-    let public_key = ExactPublicKey::from_spki(scheme, &b.public_key).ok()?;
+    let public_key = HsmPublicKey::from_spki(scheme, &b.public_key).ok()?;
     let fields_match_kind = purpose.suits(scheme) && b.kek_id.is_empty();
     (fields_match_kind && b.check_value.is_empty() && b.spec.is_empty()).then_some(Material::Signing(public_key))
 }

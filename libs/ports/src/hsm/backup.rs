@@ -5,7 +5,7 @@
 
 use super::{HomeKey, HsmError, KeyCheckValue};
 use crate::Pending;
-use tally_domain::ExactPublicKey;
+use tally_domain::HsmPublicKey;
 use tally_domain::secret::SecretBytes;
 
 /// A key that the HSM has unwrapped and will not export.
@@ -24,7 +24,7 @@ pub struct RecoverableKey {
     /// The key in the HSM.
     pub installed: InstalledKey,
     /// The public key, for a signing key.
-    pub public_key: Option<ExactPublicKey>,
+    pub public_key: Option<HsmPublicKey>,
     /// An AES-256 key for this one copy, under the recovery key: RSA-OAEP with SHA-1 and no label.
     pub carrier: Vec<u8>,
     /// The key under the carrier: AES-KW (RFC 3394), or for a signing key AES-KWP (RFC 5649) of PKCS #8.

@@ -14,7 +14,7 @@ use tally_domain::algorithm::{Algorithm, Curve};
 use tally_domain::ed25519;
 use tally_domain::key::KeyRecord;
 use tally_domain::signatures::voted_digest;
-use tally_domain::{DerivationPath, Digest, ExactPublicKey, HsmKeyRecord, Scheme};
+use tally_domain::{DerivationPath, Digest, HsmKeyRecord, HsmPublicKey, Scheme};
 
 /// The kind of key that made a valid signature.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,7 +72,7 @@ fn verify_one(public_key: &[u8], to_sign: &[u8], signature: &[u8]) -> Option<Key
             bip340_verifies(public_key, to_sign, signature).map(|()| KeyKind::Threshold(Scheme::Taproot))
         }
         _ => {
-            let candidates = ExactPublicKey::candidates_from_spki(public_key).ok()?;
+            let candidates = HsmPublicKey::candidates_from_spki(public_key).ok()?;
             candidates.iter().any(|key| key.verify(to_sign, signature).is_ok()).then_some(KeyKind::Hsm)
         }
     }
@@ -112,7 +112,7 @@ fn digest_to_sign(scheme: Scheme, to_sign: &[u8]) -> Option<Digest> {
 
 /// Returns the digest of `to_sign` that votes contain when an HSM key signs.
 fn digest_for_hsm_key(public_key: &[u8], to_sign: &[u8]) -> Option<Digest> {
-    match ExactPublicKey::candidates_from_spki(public_key).ok()?.first()?.scheme().algorithm() {
+    match HsmPublicKey::candidates_from_spki(public_key).ok()?.first()?.scheme().algorithm() {
         Algorithm::Ed25519 => Some(Digest::of(to_sign)),
         Algorithm::Ecdsa(Curve::P256 | Curve::Secp256k1) => Digest::from_slice(to_sign),
         Algorithm::Rsa(..) => Some(Digest::from_slice(to_sign).unwrap_or_else(|| Digest::of(to_sign))),
@@ -253,7 +253,7 @@ mod tests {
             request_id: RequestId([1; 16]),
             purpose: ExactPurpose::Raw,
             home: NodeName::parse("node-1").unwrap(),
-            material: Material::Signing(ExactPublicKey::new(key.clone(), scheme).unwrap()),
+            material: Material::Signing(HsmPublicKey::new(key.clone(), scheme).unwrap()),
         };
         let is_accepted = |modulus: &[u8], scheme, to_sign: &[u8], signature: &[u8]| {
             let key = PublicKey::from_key(HsmScheme::Rsa3072, modulus.strip_prefix(&[0]).unwrap()).unwrap();

@@ -6,7 +6,7 @@ use tally_audit::event::LoggedSignature;
 use tally_audit_verify::proof::SignedRequest;
 use tally_chains::{ProducedSignature, assemble, decode_as, decode_hsm_as, evm_transaction_hash, signed_transaction};
 use tally_domain::facts::Facts;
-use tally_domain::{Edition, ExactPublicKey, Intent, PayloadKind};
+use tally_domain::{Edition, HsmPublicKey, Intent, PayloadKind};
 
 const MISMATCH: &str = "the signatures in the entry do not cover the intent's content and path";
 
@@ -33,7 +33,7 @@ pub fn check(intent: &Intent, request: &SignedRequest) -> anyhow::Result<SignedC
         Some(scheme) => decode_as(edition, kind, scheme, &intent.chain, intent.payload()).ok(),
         None => {
             // Only the signature shows the padding of an RSA key.
-            let candidates = ExactPublicKey::candidates_from_spki(&first.public_key).ok()?;
+            let candidates = HsmPublicKey::candidates_from_spki(&first.public_key).ok()?;
             let key = candidates.iter().find(|key| key.verify(&first.to_sign, &first.signature).is_ok())?;
             decode_hsm_as(edition, kind, key.scheme(), &intent.chain, intent.payload()).ok()
         }

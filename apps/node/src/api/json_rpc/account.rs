@@ -2,7 +2,7 @@
 
 use crate::config;
 use crate::node::Node;
-use tally_domain::{ExactPublicKey, KeyName, Scheme};
+use tally_domain::{HsmPublicKey, KeyName, Scheme};
 
 /// A key that the endpoint may use.
 #[derive(Debug, Clone)]
@@ -36,5 +36,5 @@ fn address(node: &Node, configured: &config::Account) -> Option<String> {
 
 fn hsm_public_key(node: &Node, key: &KeyName) -> Option<Vec<u8>> {
     let entry = node.hsm_keys.get(key)?;
-    entry.record.public_key().and_then(ExactPublicKey::secp256k1_compressed).map(|point| point.to_vec())
+    entry.record.public_key().and_then(HsmPublicKey::secp256k1_compressed).map(|point| point.to_vec())
 }

@@ -10,7 +10,7 @@ use super::{check_backup_dir, record};
 use crate::features::hsm_backup::HsmBackupContext;
 use crate::telemetry::causes::tampered;
 use tally_backup_format::RecoveryKey;
-use tally_domain::{ExactHsmScheme, ExactPublicKey, Reason, Refusal};
+use tally_domain::{ExactHsmScheme, HsmPublicKey, Reason, Refusal};
 use tally_ports::hsm::{GeneratedKek, HomeKey, HsmError, KekId, ObjectId, RecoverableKey, VaultKey};
 use tally_ports::store::hsm_backup::{BackupWrite, KeyCopy};
 
@@ -38,10 +38,10 @@ pub async fn vault_key(ctx: &HsmBackupContext, key: VaultKey) -> CreateResult<Op
 
 /// Creates a signing key, or finds the one from an earlier attempt. It gets no backup copy if the HSM cannot wrap this
 /// key type.
-pub async fn signing_key(ctx: &HsmBackupContext, id: ObjectId, scheme: ExactHsmScheme) -> CreateResult<ExactPublicKey> {
+pub async fn signing_key(ctx: &HsmBackupContext, id: ObjectId, scheme: ExactHsmScheme) -> CreateResult<HsmPublicKey> {
     let Some(target) = ctx.backup.backups().target() else { return Ok(ctx.hsm.create_signing_key(id, scheme).await) };
     if let Some((copy, _)) = ctx.vault_store.key_copy(&id.0)? {
-        return Ok(Ok(ExactPublicKey::from_spki(scheme, &copy.public_key).map_err(tampered("a public key"))?));
+        return Ok(Ok(HsmPublicKey::from_spki(scheme, &copy.public_key).map_err(tampered("a public key"))?));
     }
     Ok(match create_with_backup_copy(ctx, HomeKey::Signing(id, scheme), &target.key).await? {
         Ok(created) => Ok(created.public_key.ok_or(Reason::Hsm)?),
@@ -75,7 +75,7 @@ async fn create_with_backup_copy(
             recovery_key: recovery_key.id().0.to_vec(),
             carrier: created.carrier.clone(),
             wrapped: created.wrapped.clone(),
-            public_key: created.public_key.as_ref().map(ExactPublicKey::to_spki).unwrap_or_default(),
+            public_key: created.public_key.as_ref().map(HsmPublicKey::to_spki).unwrap_or_default(),
         };
         record(ctx, BackupWrite::PutCopy(copy)).await?;
     }

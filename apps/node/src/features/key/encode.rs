@@ -6,7 +6,7 @@ use crate::state::keys::KeyEntry;
 use tally_chains::{Wallet, WalletAddress};
 use tally_domain::key::KeyCertificate;
 use tally_domain::{
-    Backing, DerivationPath, ExactPublicKey, ExactPurpose, HsmKeyRecord, KekState, KeyName, Material, Purpose, Scheme,
+    Backing, DerivationPath, ExactPurpose, HsmKeyRecord, HsmPublicKey, KekState, KeyName, Material, Purpose, Scheme,
 };
 use tally_policy::Bundle;
 use tally_ports::store::KekVersionRow;
@@ -127,7 +127,7 @@ fn signed_records_to_proto(entry: &HsmKeyEntry) -> Vec<v1::Statement> {
 
 /// The Ethereum address of a key that signs transactions. Other keys have none: nobody should pay to them.
 pub fn evm_address(record: &HsmKeyRecord) -> String {
-    match (record.purpose, record.public_key().and_then(ExactPublicKey::secp256k1_compressed)) {
+    match (record.purpose, record.public_key().and_then(HsmPublicKey::secp256k1_compressed)) {
         (ExactPurpose::Transaction, Some(point)) => tally_chains::evm_address(&point).unwrap_or_default(),
         _ => String::new(),
     }

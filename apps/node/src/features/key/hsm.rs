@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::{
-    Digest, Edition, ExactHsmScheme, ExactPublicKey, HsmKeyRecord, Intent, KekNumber, Material, Reason, Refusal,
+    Digest, Edition, ExactHsmScheme, HsmKeyRecord, HsmPublicKey, Intent, KekNumber, Material, Reason, Refusal,
 };
 use tally_ports::hsm::{HsmError, ObjectId};
 use tally_ports::store::Write;
@@ -161,7 +161,7 @@ async fn generate_and_register(
     }
 }
 
-async fn signing_key(ctx: &Arc<KeyContext>, id: ObjectId, scheme: ExactHsmScheme) -> Result<ExactPublicKey, Refusal> {
+async fn signing_key(ctx: &Arc<KeyContext>, id: ObjectId, scheme: ExactHsmScheme) -> Result<HsmPublicKey, Refusal> {
     let mut outcome = Err(HsmError::Busy);
     for _ in 0..HSM_ATTEMPTS_MAX {
         outcome = hsm_backup::create::signing_key(&ctx.hsm_backup, id, scheme).await?;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Instant;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::token::Fingerprint;
-use tally_domain::{ExactHsmScheme, ExactPublicKey, SecretBytes};
+use tally_domain::{ExactHsmScheme, HsmPublicKey, SecretBytes};
 use tally_ports::Pending;
 use tally_ports::hsm::{
     BackupHsm, DataKey, GeneratedKek, HomeKey, Hsm, HsmError, HsmStatus, IndexKeyId, InstalledKey, KekId,
@@ -78,7 +78,7 @@ impl Hsm for MeteredHsm {
     fn destroy_sealing_key(&self, id: SealingKeyId) -> Pending<Result<(), HsmError>> {
         self.timed("destroy_sealing_key", self.inner.destroy_sealing_key(id))
     }
-    fn create_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Pending<Result<ExactPublicKey, HsmError>> {
+    fn create_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Pending<Result<HsmPublicKey, HsmError>> {
         self.timed("create_signing_key", self.inner.create_signing_key(id, scheme))
     }
     fn destroy_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Pending<Result<(), HsmError>> {
