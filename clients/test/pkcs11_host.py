@@ -14,6 +14,8 @@ FUNCTIONS, SERIAL_SESSION, USER, ECDSA_SHA256 = 68, 4, 1, 0x1044
 LABEL, VALUE, CAN_SIGN, MODULUS = 3, 0x11, 0x108, 0x120
 ARGUMENTS_BAD, SENSITIVE, NOT_SUPPORTED, NO_OPERATION, NO_SESSION = 7, 0x11, 0x54, 0x91, 0xB3
 TOO_SMALL, NOT_INITIALIZED, ALREADY_INITIALIZED, UNAVAILABLE = 0x150, 0x190, 0x191, c_ulong(-1).value
+LOGOUT, GET_FUNCTION_STATUS, CANCEL_FUNCTION, CONTEXT_SPECIFIC, OS_LOCKING_OK = 19, 65, 66, 2, 2
+CANT_LOCK, NOT_PARALLEL, ALREADY_LOGGED_IN, NOT_LOGGED_IN = 0xA, 0x51, 0x100, 0x101
 
 
 class Item(ctypes.Structure):
@@ -39,7 +41,6 @@ class Module:
         """Returns a new session and the private key."""
         session, key, count = c_ulong(), c_ulong(), c_ulong()
         self.call(OPEN_SESSION, 0, SERIAL_SESSION, None, None, byref(session))
-        self.call(LOGIN, session, USER, b"any", 3)
         self.call(FIND_INIT, session, (Item * 2)((LABEL, name, len(name)), (CAN_SIGN, b"\1", 1)), 2)
         self.call(FIND, session, byref(key), 1, byref(count))
         self.call(FIND_FINAL, session)
@@ -60,13 +61,36 @@ class Module:
         os.write(1, f"{signature.raw[:64].hex()}\n".encode())
 
 
+def check_locking(module: Module) -> None:
+    callback = ctypes.CFUNCTYPE(c_ulong, c_void_p)(lambda _: 0)
+    mutex = ctypes.cast(callback, c_void_p)
+    # CK_C_INITIALIZE_ARGS has four mutex functions, the flags and a reserved pointer.
+    arguments = c_void_p * 6
+    module.call(INITIALIZE, arguments(mutex, mutex, mutex, mutex), returns=CANT_LOCK)
+    module.call(INITIALIZE, arguments(mutex, mutex, mutex, None, OS_LOCKING_OK), returns=ARGUMENTS_BAD)
+    for accepted in (arguments(), arguments(mutex, mutex, mutex, mutex, OS_LOCKING_OK)):
+        module.call(INITIALIZE, accepted)
+        module.call(FINALIZE, None)
+
+
+def check_logins(module: Module, session: c_ulong) -> None:
+    module.call(LOGIN, session, CONTEXT_SPECIFIC, b"any", 3, returns=NO_OPERATION)
+    module.call(LOGIN, session, USER, b"any", 3)
+    module.call(LOGIN, session, USER, b"any", 3, returns=ALREADY_LOGGED_IN)
+    module.call(LOGOUT, session)
+    module.call(LOGOUT, session, returns=NOT_LOGGED_IN)
+
+
 def check_mistakes(module: Module, session: c_ulong, key: c_ulong, name: bytes) -> None:
     module.call(INITIALIZE, None, returns=ALREADY_INITIALIZED)
     module.call(GENERATE_RANDOM, session, None, 0, returns=NOT_SUPPORTED)
+    module.call(GET_FUNCTION_STATUS, session, returns=NOT_PARALLEL)
+    module.call(CANCEL_FUNCTION, session, returns=NOT_PARALLEL)
     module.call(GET_INFO, None, returns=ARGUMENTS_BAD)
     module.call(FIND_INIT, session, None, 1, returns=ARGUMENTS_BAD)
     module.call(SIGN_INIT, session, None, key, returns=ARGUMENTS_BAD)
     module.call(SIGN_INIT, session, byref(Item(ECDSA_SHA256)), key)
+    module.call(LOGIN, session, CONTEXT_SPECIFIC, b"any", 3)
     module.call(SIGN_UPDATE, session, None, 1, returns=ARGUMENTS_BAD)
     module.call(SIGN_FINAL, session, None, byref(c_ulong()), returns=NO_OPERATION)
     label = create_string_buffer(64)
@@ -78,9 +102,11 @@ def check_mistakes(module: Module, session: c_ulong, key: c_ulong, name: bytes) 
 def main() -> None:
     module, name = Module(sys.argv[1]), sys.argv[2].encode()
     module.call(GET_INFO, None, returns=NOT_INITIALIZED)
+    check_locking(module)
     module.call(INITIALIZE, None)
     session, key = module.open(name)
     check_mistakes(module, session, key, name)
+    check_logins(module, session)
     assert len(os.listdir("/proc/self/task")) == 1
     if (child := os.fork()) == 0:
         # Some hosts keep the parent's session. Others initialise the module again, as the standard requires.

@@ -9,6 +9,7 @@ use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
 use cryptoki_sys::{CKR_DEVICE_ERROR, CKR_FUNCTION_FAILED, CKR_FUNCTION_REJECTED};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -20,6 +21,8 @@ const SIGN_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 #[derive(Clone)]
 pub struct Agent {
     pub socket: PathBuf,
+    /// Whether `socket` is the default, because the environment names none.
+    pub is_default: bool,
 }
 
 #[derive(Deserialize)]
@@ -60,6 +63,7 @@ impl Agent {
         }
         let body = serde_json::json!({
             "input": BASE64_STANDARD.encode(&digest.bytes),
+            "key_version": key.version,
             "prehashed": true,
             "hash_algorithm": digest.hash.transit_name(),
             // Ignored for ECDSA.
@@ -70,7 +74,8 @@ impl Agent {
         let action = format!("sign with {}", key.name);
         let target = format!("POST /v1/transit/sign/{}", key.name);
         let Signed { signature } = self.call(&action, &target, &body.to_string(), SIGN_TIMEOUT)?;
-        let bytes = signature.strip_prefix("vault:v1:").and_then(|text| BASE64_URL_SAFE_NO_PAD.decode(text).ok());
+        let prefix = format!("vault:v{}:", key.version);
+        let bytes = signature.strip_prefix(&prefix).and_then(|text| BASE64_URL_SAFE_NO_PAD.decode(text).ok());
         bytes
             .filter(|bytes| bytes.len() == key.scheme.signature_length())
             .ok_or_else(|| malformed(&action, "the signature has the wrong form"))
@@ -79,14 +84,31 @@ impl Agent {
     fn call<T: DeserializeOwned>(&self, action: &str, target: &str, body: &str, timeout: Duration) -> Result<T> {
         let socket = self.socket.display();
         let stream = http::connect(&self.socket).map_err(|error| {
-            let advice = "Start `tally agent` as this user with `socket` in its configuration, and set \
-                          TALLY_AGENT_SOCKET to that path";
+            let advice = self.advice(error.kind());
             Failure::new(CKR_DEVICE_ERROR, format!("cannot connect to the agent at {socket}: {error}. {advice}"))
         })?;
         let response = http::exchange(stream, target, body, timeout).map_err(|error| {
             Failure::new(CKR_DEVICE_ERROR, format!("cannot {action}: {error}. See the log of the agent at {socket}"))
         })?;
         decode(action, &response)
+    }
+
+    /// The agent may well be running: a server's workers often have another user and an empty environment.
+    fn advice(&self, error: ErrorKind) -> &'static str {
+        match error {
+            _ if self.is_default => {
+                "That is the default path, because this process has no TALLY_AGENT_SOCKET or is setuid. Pass the \
+                 variable on (in nginx.conf: `env TALLY_AGENT_SOCKET;`), or start the systemd unit for this user"
+            }
+            ErrorKind::PermissionDenied => {
+                "Only the agent's user can open its socket. Run the agent as the user of this process (in nginx.conf: \
+                 `user`), with its socket in a folder that this user can enter"
+            }
+            _ => {
+                "Start `tally agent` as this user with `socket` in its configuration, and set TALLY_AGENT_SOCKET to \
+                 that path"
+            }
+        }
     }
 }
 
@@ -115,6 +137,14 @@ fn malformed(action: &str, problem: &str) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_lost_variable_and_another_user_differ_from_a_stopped_agent() {
+        let advice = |is_default, error| Agent { socket: PathBuf::new(), is_default }.advice(error);
+        assert!(advice(true, ErrorKind::NotFound).contains("env TALLY_AGENT_SOCKET;"));
+        assert!(advice(false, ErrorKind::PermissionDenied).starts_with("Only the agent's user"));
+        assert!(advice(false, ErrorKind::ConnectionRefused).starts_with("Start `tally agent`"));
+    }
 
     #[test]
     fn a_refusal_keeps_the_explanation_and_differs_from_an_outage() {

@@ -8,7 +8,6 @@ mod host;
 mod memory;
 mod table;
 
-use crate::agent::Agent;
 use crate::failure::{Failure, Result};
 use crate::mechanism::MECHANISMS;
 use crate::token::Token;
@@ -41,14 +40,25 @@ unsafe extern "C" fn C_GetFunctionList(list: *mut *mut CK_FUNCTION_LIST) -> CK_R
 
 unsafe extern "C" fn initialize(arguments: *mut c_void) -> CK_RV {
     guarded(|| {
-        // The host's mutex functions are ignored: the module's own locks work with any threads of the system.
         // SAFETY: the contract.
-        let arguments = unsafe { arguments.cast::<CK_C_INITIALIZE_ARGS>().as_ref() };
-        if arguments.is_some_and(|arguments| !arguments.pReserved.is_null()) {
-            return Err(CKR_ARGUMENTS_BAD.into());
+        if let Some(arguments) = unsafe { arguments.cast::<CK_C_INITIALIZE_ARGS>().as_ref() } {
+            check_initialize_arguments(arguments)?;
         }
-        process::initialize(Agent { socket: host::socket() })
+        process::initialize(host::agent())
     })
+}
+
+fn check_initialize_arguments(arguments: &CK_C_INITIALIZE_ARGS) -> Result<()> {
+    let has_mutexes = arguments.CreateMutex.is_some();
+    let others = [arguments.DestroyMutex, arguments.LockMutex, arguments.UnlockMutex];
+    if !arguments.pReserved.is_null() || others.iter().any(|function| function.is_some() != has_mutexes) {
+        return Err(CKR_ARGUMENTS_BAD.into());
+    }
+    if has_mutexes && arguments.flags & CKF_OS_LOCKING_OK == 0 {
+        let cause = "the module cannot use a program's mutex functions; the program must set CKF_OS_LOCKING_OK";
+        return Err(Failure::new(CKR_CANT_LOCK, cause));
+    }
+    Ok(())
 }
 
 extern "C" fn finalize(reserved: *mut c_void) -> CK_RV {
@@ -118,14 +128,16 @@ unsafe extern "C" fn get_session_info(session: CK_SESSION_HANDLE, out: *mut CK_S
 
 /// Accepts any PIN without reading it, because the socket's file mode controls access.
 extern "C" fn login(session: CK_SESSION_HANDLE, user: CK_USER_TYPE, _pin: *mut u8, _length: CK_ULONG) -> CK_RV {
-    with_token(|token| match user {
-        CKU_USER | CKU_CONTEXT_SPECIFIC => token.set_logged_in(session, true),
-        _ => Err(CKR_USER_TYPE_INVALID.into()),
-    })
+    with_token(|token| token.login(session, user))
 }
 
 extern "C" fn logout(session: CK_SESSION_HANDLE) -> CK_RV {
-    with_token(|token| token.set_logged_in(session, false))
+    with_token(|token| token.logout(session))
+}
+
+/// The standard prescribes this result for its two legacy functions.
+extern "C" fn not_parallel(_session: CK_SESSION_HANDLE) -> CK_RV {
+    with_token(|_| Err(CKR_FUNCTION_NOT_PARALLEL.into()))
 }
 
 unsafe extern "C" fn find_objects_init(

@@ -53,6 +53,8 @@ pub struct Certificate {
 
 pub struct Key {
     pub name: String,
+    /// The newest version when the key was read. The host has its public key, so no later version may sign.
+    pub version: u32,
     pub scheme: Scheme,
     /// Whether its purpose is `raw`.
     pub signs_digests: bool,
@@ -70,6 +72,7 @@ pub struct Description {
     kind: String,
     tally_purpose: String,
     tally_padding: Option<String>,
+    latest_version: u32,
     /// The key's versions, whose form depends on its type.
     keys: serde_json::Value,
 }
@@ -83,15 +86,17 @@ impl Key {
             ("rsa-3072", Some("pss")) => Scheme::RsaPss,
             _ => return Ok(None),
         };
-        let text = |pointer| description.keys.pointer(pointer).and_then(|value| value.as_str()).unwrap_or_default();
-        let info = pem(text("/1/public_key"), "PUBLIC KEY").and_then(|mut blocks| blocks.pop());
+        let version = description.latest_version;
+        let members = description.keys.get(version.to_string()).ok_or("the latest version is missing")?;
+        let text = |member: &str| members.get(member).and_then(|value| value.as_str()).unwrap_or_default();
+        let info = pem(text("public_key"), "PUBLIC KEY").and_then(|mut blocks| blocks.pop());
         let info = info.ok_or("the public key is not PEM")?;
         let public = public(scheme, &info).ok_or("the public key does not match its type")?;
-        let chain = pem(text("/1/certificate_chain"), "CERTIFICATE");
+        let chain = pem(text("certificate_chain"), "CERTIFICATE");
         let chain = chain.and_then(|blocks| blocks.into_iter().map(certificate).collect());
         let chain = chain.ok_or("a certificate is invalid")?;
         let signs_digests = description.tally_purpose == "raw";
-        Ok(Some(Self { name: name.to_owned(), scheme, signs_digests, info, public, chain }))
+        Ok(Some(Self { name: name.to_owned(), version, scheme, signs_digests, info, public, chain }))
     }
 }
 
@@ -143,8 +148,8 @@ pub mod tests {
     const CHAIN: &str = include_str!("../testdata/chain.pem");
 
     pub fn description(kind: &str, padding: Option<&str>) -> serde_json::Value {
-        let keys = json!({"1": {"public_key": PUBLIC_KEY, "certificate_chain": CHAIN}});
-        json!({"type": kind, "tally_purpose": "raw", "tally_padding": padding, "keys": keys})
+        let keys = json!({"2": {}, "10": {"public_key": PUBLIC_KEY, "certificate_chain": CHAIN}});
+        json!({"type": kind, "tally_purpose": "raw", "tally_padding": padding, "latest_version": 10, "keys": keys})
     }
 
     fn decode(description: serde_json::Value) -> Result<Option<Key>, &'static str> {
@@ -171,7 +176,7 @@ pub mod tests {
 
     #[test]
     fn other_types_are_skipped_and_a_key_must_match_its_type() {
-        let kek = json!({"type": "aes256-gcm96", "tally_purpose": "wrap", "keys": {"1": 1}});
+        let kek = json!({"type": "aes256-gcm96", "tally_purpose": "wrap", "latest_version": 1, "keys": {"1": 1}});
         assert!(decode(kek).unwrap().is_none());
         assert!(decode(description("rsa-3072", Some("future"))).unwrap().is_none());
         assert_eq!(decode(description("rsa-3072", Some("pss"))).err(), Some("the public key does not match its type"));

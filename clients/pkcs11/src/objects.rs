@@ -87,6 +87,7 @@ fn flags(value: bool, kinds: &[CK_ATTRIBUTE_TYPE]) -> impl Iterator<Item = (CK_A
 fn any_object(class: CK_OBJECT_CLASS, label: &str, id: &[u8]) -> Attributes {
     let mut all = Attributes::from([(CKA_CLASS, number(class)), (CKA_LABEL, label.into()), (CKA_ID, id.into())]);
     all.extend(flags(true, &[CKA_TOKEN]));
+    all.extend([(CKA_START_DATE, Vec::new()), (CKA_END_DATE, Vec::new())]);
     // `CKA_PRIVATE` means that an object is visible only after a login, which this token does not need.
     all.extend(flags(false, &[CKA_PRIVATE, CKA_MODIFIABLE, CKA_COPYABLE, CKA_DESTROYABLE]));
     all
@@ -99,6 +100,8 @@ fn any_key(class: CK_OBJECT_CLASS, key: &Key) -> Attributes {
     let allowed = allowed.flat_map(|(mechanism, ..)| number(*mechanism)).collect();
     all.extend([(CKA_SUBJECT, subject), (CKA_PUBLIC_KEY_INFO, key.info.clone()), (CKA_ALLOWED_MECHANISMS, allowed)]);
     all.extend(flags(false, &[CKA_DERIVE, CKA_LOCAL]));
+    // The standard requires this value if `CKA_LOCAL` is false.
+    all.insert(CKA_KEY_GEN_MECHANISM, number(CK_UNAVAILABLE_INFORMATION));
     match &key.public {
         Public::Ec { parameters, point } => all.extend([
             (CKA_KEY_TYPE, number(CKK_EC)),
@@ -119,6 +122,7 @@ fn private_key(key: &Key) -> Attributes {
     let mut all = any_key(CKO_PRIVATE_KEY, key);
     all.extend(flags(key.signs_digests, &[CKA_SIGN]));
     all.extend(flags(true, &[CKA_SENSITIVE]));
+    all.extend(flags(false, &[CKA_WRAP_WITH_TRUSTED]));
     all.extend(flags(false, &[CKA_EXTRACTABLE, CKA_ALWAYS_AUTHENTICATE, CKA_DECRYPT, CKA_SIGN_RECOVER, CKA_UNWRAP]));
     // A key may have a backup, and the module does not know its history, so it makes no claim about it.
     all.extend(flags(false, &[CKA_ALWAYS_SENSITIVE, CKA_NEVER_EXTRACTABLE]));
@@ -137,6 +141,7 @@ fn certificate(certificate: &Certificate, label: &str, id: &[u8]) -> Attributes 
     all.extend(flags(false, &[CKA_TRUSTED]));
     all.extend([
         (CKA_CERTIFICATE_TYPE, number(CKC_X_509)),
+        (CKA_CERTIFICATE_CATEGORY, number(CK_CERTIFICATE_CATEGORY_UNSPECIFIED)),
         (CKA_VALUE, certificate.der.clone()),
         (CKA_SERIAL_NUMBER, certificate.serial.clone()),
         (CKA_ISSUER, certificate.issuer.clone()),
@@ -149,6 +154,16 @@ fn certificate(certificate: &Certificate, label: &str, id: &[u8]) -> Attributes 
 mod tests {
     use super::*;
     use crate::key::tests::example;
+
+    #[test]
+    fn attributes_without_a_value_have_the_defaults_of_the_standard() {
+        let mut objects = Objects::default();
+        objects.add(example());
+        assert_eq!(objects.find(&[(CKA_START_DATE, b""), (CKA_END_DATE, b"")]), [1, 2, 3, 4]);
+        assert_eq!(objects.find(&[(CKA_KEY_GEN_MECHANISM, &number(CK_ULONG::MAX))]), [1, 2]);
+        assert_eq!(objects.find(&[(CKA_WRAP_WITH_TRUSTED, &[CK_FALSE])]), [1]);
+        assert_eq!(objects.find(&[(CKA_CERTIFICATE_CATEGORY, &number(0))]), [3, 4]);
+    }
 
     #[test]
     fn a_key_is_three_objects_with_one_id_and_keys_share_an_issuer() {

@@ -100,11 +100,24 @@ impl Token {
         Ok(CK_SESSION_INFO { slotID: SLOT, state, flags, ulDeviceError: 0 })
     }
 
-    pub fn set_logged_in(&self, session: CK_SESSION_HANDLE, logged_in: bool) -> Result<()> {
+    pub fn login(&self, session: CK_SESSION_HANDLE, user: CK_USER_TYPE) -> Result<()> {
+        let mut state = self.lock();
+        let is_signing = state.session(session)?.signing.is_some();
+        match user {
+            CKU_USER if state.logged_in => return Err(CKR_USER_ALREADY_LOGGED_IN.into()),
+            CKU_USER => state.logged_in = true,
+            // This kind of login belongs to one operation, and leaves the session's state as it is.
+            CKU_CONTEXT_SPECIFIC if is_signing => {}
+            CKU_CONTEXT_SPECIFIC => return Err(CKR_OPERATION_NOT_INITIALIZED.into()),
+            _ => return Err(CKR_USER_TYPE_INVALID.into()),
+        }
+        Ok(())
+    }
+
+    pub fn logout(&self, session: CK_SESSION_HANDLE) -> Result<()> {
         let mut state = self.lock();
         state.session(session)?;
-        state.logged_in = logged_in;
-        Ok(())
+        if std::mem::take(&mut state.logged_in) { Ok(()) } else { Err(CKR_USER_NOT_LOGGED_IN.into()) }
     }
 
     /// Reads the keys that are not known yet. A key that cannot be read does not hide the others.
@@ -231,7 +244,7 @@ mod tests {
             line.split(' ').nth(1).unwrap().replace("/v1/transit/", "")
         };
         let agent = std::thread::spawn(move || responses.into_iter().map(serve).collect());
-        let token = Token::new(Agent { socket });
+        let token = Token::new(Agent { socket, is_default: false });
         test(&token, token.open_session(CKF_SERIAL_SESSION).unwrap());
         agent.join().unwrap()
     }
@@ -262,7 +275,7 @@ mod tests {
     fn an_error_ends_the_operation_and_a_short_signature_is_rejected() {
         let list = (200, json!({"keys": ["a"]}));
         let key = (200, description("ecdsa-p256", None));
-        let paths = requests(&[list, key, (200, json!({"signature": "vault:v1:AAAA"}))], |token, session| {
+        let paths = requests(&[list, key, (200, json!({"signature": "vault:v10:AAAA"}))], |token, session| {
             let key = search(token, session, "a").unwrap()[0];
             let start = |key| token.start_signing(session, key, CKM_ECDSA_SHA256, &[]);
             assert_eq!(start(key + 1), Err(CKR_KEY_HANDLE_INVALID.into()));

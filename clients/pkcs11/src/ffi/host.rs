@@ -1,13 +1,13 @@
 //! Finds the agent's socket from the host's environment and user.
 
+use crate::agent::Agent;
 use std::ffi::{CStr, OsString};
 use std::mem::MaybeUninit;
-use std::path::PathBuf;
 
 /// Room for the strings of one entry of the user database, which has a few hundred bytes.
 const USER_ENTRY_MAX: usize = 16 * 1024;
 
-pub fn socket() -> PathBuf {
+pub fn agent() -> Agent {
     // SAFETY: takes and returns a number.
     let privileged = unsafe { libc::getauxval(libc::AT_SECURE) } != 0;
     choose(std::env::var_os("TALLY_AGENT_SOCKET"), privileged, user)
@@ -15,10 +15,10 @@ pub fn socket() -> PathBuf {
 
 /// Like `secure_getenv`, ignores the variable in a setuid or setgid host. Its caller could otherwise direct it to
 /// another agent, or supply false keys and certificates. The default is the socket of `tally-agent@USER.service`.
-fn choose(variable: Option<OsString>, privileged: bool, user: impl FnOnce() -> String) -> PathBuf {
+fn choose(variable: Option<OsString>, privileged: bool, user: impl FnOnce() -> String) -> Agent {
     match variable {
-        Some(path) if !privileged && !path.is_empty() => path.into(),
-        _ => format!("/run/tally-agent/{}/agent.sock", user()).into(),
+        Some(path) if !privileged && !path.is_empty() => Agent { socket: path.into(), is_default: false },
+        _ => Agent { socket: format!("/run/tally-agent/{}/agent.sock", user()).into(), is_default: true },
     }
 }
 
@@ -40,13 +40,15 @@ fn user() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::path::PathBuf;
 
     #[test]
     fn a_privileged_host_ignores_the_variable() {
         let chosen = |variable: Option<&str>, privileged| choose(variable.map(Into::into), privileged, || "ca".into());
-        assert_eq!(chosen(Some("mine.sock"), false), PathBuf::from("mine.sock"));
+        assert_eq!(chosen(Some("mine.sock"), false).socket, PathBuf::from("mine.sock"));
         for default in [chosen(Some("mine.sock"), true), chosen(Some(""), false), chosen(None, false)] {
-            assert_eq!(default, PathBuf::from("/run/tally-agent/ca/agent.sock"));
+            assert!(default.is_default);
+            assert_eq!(default.socket, PathBuf::from("/run/tally-agent/ca/agent.sock"));
         }
     }
 

@@ -12,7 +12,6 @@ macro_rules! unsupported {
 }
 
 unsupported! {
-    unsupported_1(A);
     unsupported_2(A, B);
     unsupported_3(A, B, C);
     unsupported_4(A, B, C, D);
@@ -88,7 +87,7 @@ pub static FUNCTIONS: CK_FUNCTION_LIST = CK_FUNCTION_LIST {
     C_DeriveKey: Some(unsupported_6),
     C_SeedRandom: Some(unsupported_3),
     C_GenerateRandom: Some(unsupported_3),
-    C_GetFunctionStatus: Some(unsupported_1),
-    C_CancelFunction: Some(unsupported_1),
+    C_GetFunctionStatus: Some(super::not_parallel),
+    C_CancelFunction: Some(super::not_parallel),
     C_WaitForSlotEvent: Some(unsupported_3),
 };
