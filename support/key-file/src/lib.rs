@@ -2,7 +2,8 @@
 //!
 //! Does: parses BIP-39 words, hex, WIF, extended private keys, single-key descriptors, Solana key pairs and the files of
 //! `tally-recover export` ([`KeyFile::parse`]). Derives the hardened steps of a path, which nodes cannot derive, and
-//! checks the remaining steps with the code that nodes use ([`KeyFile::find`]).
+//! checks the remaining steps with the code that nodes use ([`KeyFile::find`]). Also reads a signing key for an HSM
+//! from a PEM, DER or PKCS#12 file ([`SigningKeyFile::parse`]).
 //!
 //! Does not: split or encrypt a key. No error quotes any part of its input, because the input may be a secret.
 
@@ -12,6 +13,7 @@ mod error;
 mod parse;
 mod path;
 mod search;
+mod signing_key;
 mod words;
 
 pub use address::Address;
@@ -19,4 +21,5 @@ pub use error::KeyFileError;
 pub use parse::{KEY_FILE_MAX_BYTES, KeyFile};
 pub use path::WalletPath;
 pub use search::{ACCOUNTS_SEARCHED, FoundKey, INDICES_SEARCHED};
+pub use signing_key::{SigningKeyError, SigningKeyFile, SigningKeyType};
 pub use words::Passphrase;

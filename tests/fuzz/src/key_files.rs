@@ -1,8 +1,8 @@
-//! The key files of other wallets, as `tally-recover split` reads them.
+//! The key files of other wallets, and signing keys in PEM and PKCS#12, as `tally-recover` reads them.
 
 use crate::target::Verdict;
 use std::sync::LazyLock;
-use tally_key_file::{Address, KeyFile, Passphrase, WalletPath};
+use tally_key_file::{Address, KeyFile, Passphrase, SigningKeyFile, WalletPath};
 
 pub const DICTIONARY: &[&str] =
     &["0x", "wpkh(", "sh(", "tr(", ")", "/*", "/0h", "/<0;1>", "#", "[", "]", ",", "1. ", " zoo", "scalar: ", "\r\n"];
@@ -57,4 +57,28 @@ pub fn files() -> Vec<Vec<u8>> {
     ]
     .map(String::into_bytes)
     .into()
+}
+
+pub const SIGNING_KEY_DICTIONARY: &[&str] = &["-----BEGIN ", "-----END ", "ENCRYPTED ", "CERTIFICATE", "Proc-Type:"];
+
+pub fn signing_key(bytes: &[u8]) -> Verdict {
+    let key = match SigningKeyFile::parse(bytes, Some("tiger")) {
+        Ok(key) => key,
+        Err(error) => return Verdict::refused(&error),
+    };
+    let again = SigningKeyFile::parse(&key.pkcs8, None).unwrap();
+    assert!(again.pkcs8 == key.pkcs8 && again.spki == key.spki, "the round trip fails");
+    Verdict::Accepted(format!("{:?} {}", key.key_type, key.certificates.len()))
+}
+
+pub fn signing_keys() -> Vec<Vec<u8>> {
+    vec![
+        include_bytes!("../../../support/key-file/tests/signing-keys/ed25519.pem").to_vec(),
+        include_bytes!("../../../support/key-file/tests/signing-keys/secp256k1.pem").to_vec(),
+        include_bytes!("../../../support/key-file/tests/signing-keys/rsa2048.pkcs1.pem").to_vec(),
+        include_bytes!("../../../support/key-file/tests/signing-keys/p256.bare.der").to_vec(),
+        include_bytes!("../../../support/key-file/tests/signing-keys/p256.aes.der").to_vec(),
+        include_bytes!("../../../support/key-file/tests/signing-keys/p384.no-mac.p12").to_vec(),
+        include_bytes!("../../../support/key-file/tests/signing-keys/rsa2048.legacy.p12").to_vec(),
+    ]
 }

@@ -88,7 +88,7 @@ fn strip_values(text: &str, quote: char) -> String {
 /// - `leaf`: an audit log entry.
 /// - `frame`, `frame-body`: messages between a node and its PKCS#11 module process.
 /// - `channel`: frames from a helper process.
-pub const TARGETS: [Target; 66] = [
+pub const TARGETS: [Target; 67] = [
     Target {
         name: "ceremony-source",
         run: crate::ceremonies::source,
@@ -122,6 +122,12 @@ pub const TARGETS: [Target; 66] = [
         run: crate::key_files::file,
         examples: crate::key_files::files,
         dictionary: crate::key_files::DICTIONARY,
+    },
+    Target {
+        name: "signing-key",
+        run: crate::key_files::signing_key,
+        examples: crate::key_files::signing_keys,
+        dictionary: crate::key_files::SIGNING_KEY_DICTIONARY,
     },
     Target {
         name: "import-file",

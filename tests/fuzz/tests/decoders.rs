@@ -61,6 +61,7 @@ const STORED_DATA: Group = &[
     ("ceremony-source", 1_000),
     ("ceremony-record", 1_000),
     ("key-file", 1_500),
+    ("signing-key", 1_500),
     ("import-file", 1_000),
     ("signing-file", 2_000),
     ("row", 200),

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::string_slice, reason = "tests fail loudly")]
 
 mod mistakes;
+mod signing_keys;
 mod vectors;
 
 use tally_key_file::{Address, FoundKey, KeyFile, KeyFileError, Passphrase, WalletPath};

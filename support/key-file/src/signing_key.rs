@@ -1,0 +1,179 @@
+//! Finds the one signing key, and its certificates, in a PEM, DER or PKCS#12 file.
+
+mod decrypt;
+mod error;
+mod pkcs12;
+mod private;
+
+pub use error::SigningKeyError;
+
+use crate::KEY_FILE_MAX_BYTES;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use decrypt::Decryptor;
+use der::asn1::AnyRef;
+use der::{Decode as _, Tag, Tagged as _};
+use zeroize::Zeroizing;
+
+type Result<T> = std::result::Result<T, SigningKeyError>;
+
+/// The first bytes of Java's own formats, JKS and JCEKS.
+const JAVA_MAGICS: [[u8; 4]; 2] = [[0xfe, 0xed, 0xfe, 0xed], [0xce; 4]];
+
+/// The curve or size of a key. A file does not say which padding an RSA key signs with.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SigningKeyType {
+    /// ECDSA on P-256.
+    P256,
+    /// ECDSA on P-384.
+    P384,
+    /// ECDSA on secp256k1.
+    Secp256k1,
+    /// Ed25519.
+    Ed25519,
+    /// RSA with 2048 bits.
+    Rsa2048,
+    /// RSA with 3072 bits.
+    Rsa3072,
+    /// RSA with 4096 bits.
+    Rsa4096,
+}
+
+/// A private key that an HSM can import.
+pub struct SigningKeyFile {
+    /// The curve or size.
+    pub key_type: SigningKeyType,
+    /// The key as PKCS#8 of version 1 without attributes, whichever form the file had.
+    pub pkcs8: Zeroizing<Vec<u8>>,
+    /// The SubjectPublicKeyInfo in DER.
+    pub spki: Vec<u8>,
+    /// The key within `spki`: an uncompressed point, 32 bytes for Ed25519, or an RSAPublicKey of PKCS#1.
+    pub public_key: Vec<u8>,
+    /// The file's certificates in DER. The first is the key's own.
+    pub certificates: Vec<Vec<u8>>,
+}
+
+impl SigningKeyFile {
+    /// Reads PKCS#8 (plain or encrypted), PKCS#1 and SEC1, each as PEM or DER, and PKCS#12.
+    ///
+    /// # Errors
+    /// Unless the file has exactly one key, of a supported type. After [`SigningKeyError::NeedsPassword`], call again
+    /// with the password.
+    pub fn parse(bytes: &[u8], password: Option<&str>) -> Result<Self> {
+        if bytes.len() > KEY_FILE_MAX_BYTES {
+            return Err(SigningKeyError::TooLarge);
+        }
+        let decryptor = Decryptor::new(password.unwrap_or_default());
+        let mut contents = Contents { decryptor, keys: Vec::new(), certificates: Vec::new() };
+        match contents.read_file(bytes) {
+            Err(SigningKeyError::WrongPassword) if password.is_none() => return Err(SigningKeyError::NeedsPassword),
+            other => other?,
+        }
+        let mut file = match contents.keys.as_slice() {
+            [] => return Err(SigningKeyError::NoKey),
+            [key] => private::read(key)?,
+            keys => return Err(SigningKeyError::SeveralKeys(keys.len())),
+        };
+        let mut others = Vec::new();
+        for certificate in contents.certificates {
+            let list = if certifies(&certificate, &file.spki)? { &mut file.certificates } else { &mut others };
+            list.push(certificate);
+        }
+        if file.certificates.is_empty() && !others.is_empty() {
+            return Err(SigningKeyError::ForeignCertificates);
+        }
+        file.certificates.extend(others);
+        Ok(file)
+    }
+}
+
+/// The keys and certificates that have been found so far, decrypted and in DER.
+struct Contents<'a> {
+    decryptor: Decryptor<'a>,
+    keys: Vec<Zeroizing<Vec<u8>>>,
+    certificates: Vec<Vec<u8>>,
+}
+
+impl Contents<'_> {
+    fn read_file(&mut self, bytes: &[u8]) -> Result<()> {
+        match bytes {
+            _ if JAVA_MAGICS.iter().any(|magic| bytes.starts_with(magic)) => Err(SigningKeyError::JavaKeystore),
+            // A sequence of indefinite length, which is BER. Firefox and Bouncy Castle write PKCS#12 in this way.
+            [0x30, 0x80, ..] => Err(SigningKeyError::UnsupportedProtection),
+            // A long sequence, or a short one that starts with a version. No text starts like this.
+            [0x30, 0x81..=0x84, ..] | [0x30, _, 0x02, ..] => self.read_der(bytes),
+            _ => {
+                // Text around the blocks may have any encoding: OpenSSL prints a key's name there in Latin-1.
+                let text = tally_domain::text::read(bytes).unwrap_or_else(|_| String::from_utf8_lossy(bytes));
+                self.read_pem(&Zeroizing::new(text.into_owned()))
+            }
+        }
+    }
+
+    fn read_pem(&mut self, text: &str) -> Result<()> {
+        const BEGIN: &str = "-----BEGIN ";
+        if !text.contains(BEGIN) {
+            return Err(SigningKeyError::UnknownFormat);
+        }
+        for block in text.split(BEGIN).skip(1) {
+            let (label, rest) = block.split_once("-----").ok_or(SigningKeyError::Damaged)?;
+            let (body, _) = rest.split_once("-----END ").ok_or(SigningKeyError::Damaged)?;
+            match label {
+                "OPENSSH PRIVATE KEY" => return Err(SigningKeyError::OpenSsh),
+                _ if body.contains("Proc-Type:") => return Err(SigningKeyError::TraditionalEncryption),
+                "CERTIFICATE" | "PRIVATE KEY" | "ENCRYPTED PRIVATE KEY" | "RSA PRIVATE KEY" | "EC PRIVATE KEY" => {
+                    self.read_der(&decode_base64(body)?)?;
+                }
+                "DSA PRIVATE KEY" => return Err(SigningKeyError::Algorithm),
+                _ if label.contains("PRIVATE KEY") => return Err(SigningKeyError::UnknownFormat),
+                // Such as EC PARAMETERS, which the key repeats.
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// The structure tells the format, so a key under the PEM label of another format is read too.
+    fn read_der(&mut self, der: &[u8]) -> Result<()> {
+        let value = AnyRef::from_der(der)?;
+        let tags: Vec<Tag> = fields(value)?.iter().map(|field| field.tag()).collect();
+        match tags.as_slice() {
+            [Tag::Integer, Tag::Sequence] | [Tag::Integer, Tag::Sequence, Tag::Sequence] => self.read_pkcs12(value)?,
+            [Tag::Integer, _, _, ..] => self.keys.push(Zeroizing::new(der.to_vec())),
+            [Tag::Sequence, Tag::OctetString] => {
+                let [algorithm, encrypted] = first_fields(value)?;
+                self.keys.push(self.decryptor.decrypt(algorithm, encrypted.value())?);
+            }
+            [Tag::Sequence, Tag::Sequence, Tag::BitString] => self.certificates.push(der.to_vec()),
+            _ => return Err(SigningKeyError::UnknownFormat),
+        }
+        Ok(())
+    }
+}
+
+/// Both buffers have their final size from the start, because growing would leave a copy behind.
+fn decode_base64(lines: &str) -> Result<Zeroizing<Vec<u8>>> {
+    let mut joined = Zeroizing::new(String::with_capacity(lines.len()));
+    joined.extend(lines.split_whitespace());
+    let mut der = Zeroizing::new(Vec::with_capacity(lines.len()));
+    BASE64_STANDARD.decode_vec(joined.as_bytes(), &mut der).map_err(|_| SigningKeyError::Damaged)?;
+    Ok(der)
+}
+
+fn certifies(certificate: &[u8], spki: &[u8]) -> Result<bool> {
+    let [signed] = first_fields(AnyRef::from_der(certificate)?)?;
+    Ok(fields(signed)?.contains(&AnyRef::from_der(spki)?))
+}
+
+/// The fields borrow from the input, so they leave no copy of a secret.
+fn fields(sequence: AnyRef<'_>) -> Result<Vec<AnyRef<'_>>> {
+    Ok(sequence.decode_as()?)
+}
+
+fn first_fields<const N: usize>(sequence: AnyRef<'_>) -> Result<[AnyRef<'_>; N]> {
+    fields(sequence)?.first_chunk().copied().ok_or(SigningKeyError::Damaged)
+}
+
+/// The value that is encoded within an explicit tag or an octet string.
+fn inner(outer: AnyRef<'_>) -> Result<AnyRef<'_>> {
+    Ok(AnyRef::from_der(outer.value())?)
+}
