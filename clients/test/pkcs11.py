@@ -18,14 +18,16 @@ import pkcs11_host
 from cryptography.hazmat.primitives.asymmetric.utils import encode_dss_signature
 
 PAGE = "docs/integrate/pkcs11.md"
-CREATE, PKCS11_TOOL, OPENSSL, SSH, JARSIGNER = cluster.code_blocks(PAGE, "sh")
+CREATE, PKCS11_TOOL, OPENSSL, SSH, JARSIGNER, OSSLSIGNCODE = cluster.code_blocks(PAGE, "sh")
 EC, RSA, PSS = "p11-ec", "p11-rsa", "p11-pss"
 DENIED, LIMITED, APPROVED, HIDDEN, MESSAGES = "p11-denied", "p11-limited", "p11-approved", "p11-hidden", "p11-messages"
-LISTED = (EC, RSA, PSS, DENIED, LIMITED, APPROVED, MESSAGES)
+EDWARDS = "p11-edwards"
+LISTED = (EC, RSA, PSS, EDWARDS, DENIED, LIMITED, APPROVED, MESSAGES)
 CONFIGURATION = cluster.code_blocks(PAGE, "toml")[0]
 RULE = cluster.code_blocks(PAGE, "cedar")[0]
 RULES = "".join(RULE.replace('"ca', f'"{key}') for key in (EC, RSA, PSS, LIMITED, HIDDEN))
 RULES += '@approvals("2 of treasury")' + RULE.replace('"ca', f'"{APPROVED}')
+RULES += RULE.replace('"ca', f'"{EDWARDS}').replace("sign_raw", "sign_message")
 LIMITS = f'[[limit]]\nid = "p11-count"\nkey = "{LIMITED}"\naction = "sign_raw"\ncount = 1\nper = "1d"\n'
 PSS_OPTIONS = "-sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:32"
 NEW_KEY = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
@@ -65,11 +67,12 @@ def shell(script: str, key: str = "", succeeds: bool = True) -> str:
 
 def setUpModule() -> None:
     shared = cluster.shared()
-    folder().mkdir()
+    folder().mkdir(exist_ok=True)
     # Larger than the buffer of pkcs11-tool, which therefore signs it in parts.
     (folder() / "release.tar").write_bytes(bytes(range(250)) * 40)
     shell(f"openssl req -x509 {NEW_KEY} -keyout root.key -subj /CN=Root -out root.pem")
     changes = {RSA: ("ecdsa-p256", "rsa-3072-pkcs1"), PSS: ("ecdsa-p256", "rsa-3072"), MESSAGES: ("raw", "message")}
+    changes[EDWARDS] = ("ecdsa-p256 --purpose raw", "ed25519 --purpose message")
     settings = 'tool_wait = "10m"\n'
     for key in (*LISTED, HIDDEN):
         shell(CREATE.replace("KEY=ca", "").replace(*changes.get(key, ("", ""))), key)
@@ -138,6 +141,24 @@ class Tools(Case):
                 for mechanism, options in mechanisms.items():
                     shell(SIGN.replace("ECDSA-SHA256", mechanism), key)
                     self.verify(key, options)
+
+    def test_pkcs11_tool_signs_a_message_with_ed25519(self) -> None:
+        with self.makes_requests({EDWARDS: 1}):
+            shell(SIGN.replace("ECDSA-SHA256", "EDDSA"), EDWARDS)
+        shell("tally key export $KEY --format pem > $KEY.pem", EDWARDS)
+        shell("openssl pkeyutl -verify -rawin -pubin -inkey $KEY.pem -in release.tar -sigfile release.sig", EDWARDS)
+        point = cluster.shared().tally(f"key show {EDWARDS}")["public_key"][-64:]
+        self.assertIn(point, shell(PKCS11_TOOL.splitlines()[0]))
+
+    def test_the_newest_version_of_a_key_signs(self) -> None:
+        shared = cluster.shared()
+        settings = "[keys.rotated]\ntools = true\n"
+        for version, key in enumerate((HIDDEN, EC), 1):
+            pin = shared.tally(f"key show {key}")["public_key"]
+            settings += f'versions.{version} = {{ key = "{key}", public_key = "{pin}" }}\n'
+        with agents.Agent(shared.programs, shared.profile, folder() / "agent", settings) as agent:
+            shell(f"TALLY_AGENT_SOCKET={agent.socket}\n{SIGN}", "rotated")
+        self.verify(EC)
 
     def test_openssl_runs_a_certificate_authority(self) -> None:
         with self.makes_requests({EC: 2, RSA: 2, PSS: 2}):

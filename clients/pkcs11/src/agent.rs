@@ -3,7 +3,7 @@
 use crate::failure::{Failure, Result};
 use crate::http::{self, Response};
 use crate::key::{Description, Key, Scheme};
-use crate::mechanism::Digest;
+use crate::mechanism::Content;
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
 use cryptoki_sys::{CKR_DEVICE_ERROR, CKR_FUNCTION_FAILED, CKR_FUNCTION_REJECTED};
@@ -56,28 +56,35 @@ impl Agent {
     }
 
     /// Makes one request, and never repeats it, because a repeated request would be a second signature.
-    pub fn sign(&self, key: &Key, digest: &Digest) -> Result<Vec<u8>> {
+    pub fn sign(&self, key: &Key, content: &Content) -> Result<Vec<u8>> {
         #[derive(Deserialize)]
         struct Signed {
             signature: String,
         }
-        let body = serde_json::json!({
-            "input": BASE64_STANDARD.encode(&digest.bytes),
-            "key_version": key.version,
-            "prehashed": true,
-            "hash_algorithm": digest.hash.transit_name(),
-            // Ignored for ECDSA.
-            "signature_algorithm": if key.scheme == Scheme::RsaPss { "pss" } else { "pkcs1v15" },
-            // Selects r and s instead of DER, as PKCS#11 returns them.
-            "marshaling_algorithm": "jws",
-        });
+        // `jws` selects r and s instead of DER, as PKCS#11 returns them.
+        let body = match content {
+            Content::Message(message) => serde_json::json!({
+                "input": BASE64_STANDARD.encode(message),
+                "key_version": key.version,
+                "marshaling_algorithm": "jws",
+            }),
+            Content::Digest(digest) => serde_json::json!({
+                "input": BASE64_STANDARD.encode(&digest.bytes),
+                "key_version": key.version,
+                "marshaling_algorithm": "jws",
+                "prehashed": true,
+                "hash_algorithm": digest.hash.transit_name(),
+                // Ignored for ECDSA.
+                "signature_algorithm": if key.scheme == Scheme::RsaPss { "pss" } else { "pkcs1v15" },
+            }),
+        };
         let action = format!("sign with {}", key.name);
         let target = format!("POST /v1/transit/sign/{}", key.name);
         let Signed { signature } = self.call(&action, &target, &body.to_string(), SIGN_TIMEOUT)?;
         let prefix = format!("vault:v{}:", key.version);
         let bytes = signature.strip_prefix(&prefix).and_then(|text| BASE64_URL_SAFE_NO_PAD.decode(text).ok());
         bytes
-            .filter(|bytes| bytes.len() == key.scheme.signature_length())
+            .filter(|bytes| bytes.len() == key.signature_length())
             .ok_or_else(|| malformed(&action, "the signature has the wrong form"))
     }
 

@@ -71,7 +71,11 @@ pub fn token() -> CK_TOKEN_INFO {
 
 pub fn mechanism(kind: CK_MECHANISM_TYPE) -> Result<CK_MECHANISM_INFO> {
     let (_, scheme, _) = MECHANISMS.into_iter().find(|(known, ..)| *known == kind).ok_or(CKR_MECHANISM_INVALID)?;
-    let curves = if scheme == Scheme::EcdsaP256 { CKF_EC_F_P | CKF_EC_NAMEDCURVE | CKF_EC_UNCOMPRESS } else { 0 };
-    let bits = scheme.bits() as CK_ULONG;
-    Ok(CK_MECHANISM_INFO { ulMinKeySize: bits, ulMaxKeySize: bits, flags: CKF_HW | CKF_SIGN | curves })
+    let curves = if scheme == Scheme::Ecdsa { CKF_EC_F_P | CKF_EC_NAMEDCURVE | CKF_EC_UNCOMPRESS } else { 0 };
+    let bits = scheme.bits();
+    Ok(CK_MECHANISM_INFO {
+        ulMinKeySize: *bits.start() as CK_ULONG,
+        ulMaxKeySize: *bits.end() as CK_ULONG,
+        flags: CKF_HW | CKF_SIGN | curves,
+    })
 }

@@ -3,37 +3,48 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde::Deserialize;
+use std::ops::RangeInclusive;
 use x509_cert::der::asn1::{AnyRef, OctetStringRef, UintRef};
 use x509_cert::der::{Decode, Encode, Tag, Tagged};
 use x509_cert::spki::SubjectPublicKeyInfoRef;
 
-/// The DER encoding of the object identifier of P-256.
-const P256: [u8; 10] = [0x06, 0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07];
+/// The object identifiers of the curves, in DER.
+const P256: &[u8] = &[0x06, 0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07];
+const P384: &[u8] = &[0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x22];
+const ED25519: &[u8] = &[0x06, 0x03, 0x2b, 0x65, 0x70];
 
-/// How a key signs. An RSA key has exactly one padding.
+/// How a key signs, whatever its size. An RSA key has exactly one padding.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Scheme {
-    EcdsaP256,
+    Ecdsa,
+    Ed25519,
     RsaPkcs1,
     RsaPss,
 }
 
 impl Scheme {
-    pub fn bits(self) -> usize {
-        if self == Self::EcdsaP256 { 256 } else { 3072 }
-    }
-
-    pub fn signature_length(self) -> usize {
-        if self == Self::EcdsaP256 { 64 } else { 384 }
+    /// The sizes of its smallest and largest keys.
+    pub fn bits(self) -> RangeInclusive<usize> {
+        match self {
+            Self::Ecdsa => 256..=384,
+            Self::Ed25519 => 255..=255,
+            Self::RsaPkcs1 | Self::RsaPss => 2048..=4096,
+        }
     }
 
     /// The name that `tally key create --scheme` takes.
-    pub fn name(self) -> &'static str {
+    pub fn name(self, bits: usize) -> String {
         match self {
-            Self::EcdsaP256 => "ecdsa-p256",
-            Self::RsaPkcs1 => "rsa-3072-pkcs1",
-            Self::RsaPss => "rsa-3072",
+            Self::Ecdsa => format!("ecdsa-p{bits}"),
+            Self::Ed25519 => "ed25519".into(),
+            Self::RsaPkcs1 => format!("rsa-{bits}-pkcs1"),
+            Self::RsaPss => format!("rsa-{bits}"),
         }
+    }
+
+    /// The purpose that a key needs. Ed25519 signs a whole message, and the others sign a digest.
+    pub fn purpose(self) -> &'static str {
+        if self == Self::Ed25519 { "message" } else { "raw" }
     }
 }
 
@@ -56,8 +67,9 @@ pub struct Key {
     /// The newest version when the key was read. The host has its public key, so no later version may sign.
     pub version: u32,
     pub scheme: Scheme,
-    /// Whether its purpose is `raw`.
-    pub signs_digests: bool,
+    pub bits: usize,
+    /// Whether it has the purpose that its scheme needs.
+    pub can_sign: bool,
     /// The SubjectPublicKeyInfo.
     pub info: Vec<u8>,
     pub public: Public,
@@ -80,24 +92,47 @@ pub struct Description {
 impl Key {
     /// Returns `None` for a type of key that the module does not offer.
     pub fn new(name: &str, description: &Description) -> Result<Option<Self>, &'static str> {
-        let scheme = match (description.kind.as_str(), description.tally_padding.as_deref()) {
-            ("ecdsa-p256", _) => Scheme::EcdsaP256,
-            ("rsa-3072", Some("pkcs1v15")) => Scheme::RsaPkcs1,
-            ("rsa-3072", Some("pss")) => Scheme::RsaPss,
+        let rsa = match description.tally_padding.as_deref() {
+            Some("pkcs1v15") => Some(Scheme::RsaPkcs1),
+            Some("pss") => Some(Scheme::RsaPss),
+            _ => None,
+        };
+        let (scheme, bits) = match (description.kind.as_str(), rsa) {
+            ("ecdsa-p256", _) => (Scheme::Ecdsa, 256),
+            ("ecdsa-p384", _) => (Scheme::Ecdsa, 384),
+            ("ed25519", _) => (Scheme::Ed25519, 255),
+            ("rsa-2048", Some(scheme)) => (scheme, 2048),
+            ("rsa-3072", Some(scheme)) => (scheme, 3072),
+            ("rsa-4096", Some(scheme)) => (scheme, 4096),
             _ => return Ok(None),
         };
         let version = description.latest_version;
         let members = description.keys.get(version.to_string()).ok_or("the latest version is missing")?;
         let text = |member: &str| members.get(member).and_then(|value| value.as_str()).unwrap_or_default();
-        let info = pem(text("public_key"), "PUBLIC KEY").and_then(|mut blocks| blocks.pop());
-        let info = info.ok_or("the public key is not PEM")?;
-        let public = public(scheme, &info).ok_or("the public key does not match its type")?;
+        let info = public_key_info(scheme, text("public_key")).ok_or("the public key has the wrong encoding")?;
+        let public = public(scheme, bits, &info).ok_or("the public key does not match its type")?;
         let chain = pem(text("certificate_chain"), "CERTIFICATE");
         let chain = chain.and_then(|blocks| blocks.into_iter().map(certificate).collect());
         let chain = chain.ok_or("a certificate is invalid")?;
-        let signs_digests = description.tally_purpose == "raw";
-        Ok(Some(Self { name: name.to_owned(), version, scheme, signs_digests, info, public, chain }))
+        let can_sign = description.tally_purpose == scheme.purpose();
+        Ok(Some(Self { name: name.to_owned(), version, scheme, bits, can_sign, info, public, chain }))
     }
+
+    pub fn signature_length(&self) -> usize {
+        match self.scheme {
+            Scheme::Ecdsa | Scheme::Ed25519 => 2 * self.bits.div_ceil(8),
+            Scheme::RsaPkcs1 | Scheme::RsaPss => self.bits / 8,
+        }
+    }
+}
+
+/// Like Vault, the agent gives an Ed25519 key as its 32 bytes in Base64, and any other key as PEM.
+fn public_key_info(scheme: Scheme, text: &str) -> Option<Vec<u8>> {
+    if scheme != Scheme::Ed25519 {
+        return pem(text, "PUBLIC KEY")?.pop();
+    }
+    let point = BASE64_STANDARD.decode(text).ok()?;
+    Some([&[0x30, 42, 0x30, 5], ED25519, &[0x03, 33, 0], &point].concat())
 }
 
 /// Decodes all blocks that have the label, whatever the length of their lines.
@@ -111,18 +146,23 @@ fn pem(text: &str, label: &str) -> Option<Vec<Vec<u8>>> {
     text.split(&begin).skip(1).map(decode).collect()
 }
 
-fn public(scheme: Scheme, info: &[u8]) -> Option<Public> {
+fn public(scheme: Scheme, bits: usize, info: &[u8]) -> Option<Public> {
     let info = SubjectPublicKeyInfoRef::from_der(info).ok()?;
     let bytes = info.subject_public_key.as_bytes()?;
-    if scheme == Scheme::EcdsaP256 {
+    // Versions of the standard disagree on an Ed25519 point. Hosts read SoftHSM's form, an octet string as for ECDSA.
+    let point = OctetStringRef::new(bytes).ok()?.to_der().ok()?;
+    if scheme == Scheme::Ed25519 {
+        return Some(Public::Ec { parameters: ED25519.into(), point });
+    }
+    if scheme == Scheme::Ecdsa {
         let parameters = info.algorithm.parameters?.to_der().ok()?;
-        let point = OctetStringRef::new(bytes).ok()?.to_der().ok()?;
-        return (parameters == P256 && bytes.len() == 65).then_some(Public::Ec { parameters, point });
+        let fits = matches!((bits, parameters.as_slice(), bytes.len()), (256, P256, 65) | (384, P384, 97));
+        return fits.then_some(Public::Ec { parameters, point });
     }
     let [modulus, exponent] = Vec::<UintRef>::from_der(bytes).ok()?[..] else { return None };
     let modulus = modulus.as_bytes().to_vec();
     let exponent = exponent.as_bytes().to_vec();
-    (modulus.len() == scheme.signature_length()).then_some(Public::Rsa { modulus, exponent })
+    (modulus.len() == bits / 8).then_some(Public::Rsa { modulus, exponent })
 }
 
 /// Copies the fields without interpreting them, because hosts compare them byte for byte.
@@ -179,6 +219,7 @@ pub mod tests {
         let kek = json!({"type": "aes256-gcm96", "tally_purpose": "wrap", "latest_version": 1, "keys": {"1": 1}});
         assert!(decode(kek).unwrap().is_none());
         assert!(decode(description("rsa-3072", Some("future"))).unwrap().is_none());
+        assert!(decode(description("ecdsa-p384", None)).is_err());
         assert_eq!(decode(description("rsa-3072", Some("pss"))).err(), Some("the public key does not match its type"));
     }
 

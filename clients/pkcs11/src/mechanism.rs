@@ -1,4 +1,4 @@
-//! The signing mechanisms. Each reduces its input to the one digest that the agent is asked to sign.
+//! The signing mechanisms. Each but EdDSA reduces its input to the one digest that the agent is asked to sign.
 
 use crate::failure::{Failure, Result};
 use crate::key::{Key, Scheme};
@@ -6,12 +6,13 @@ use cryptoki_sys::*;
 use sha2::{Digest as _, Sha256, Sha384, Sha512};
 use std::sync::Arc;
 
-/// Each mechanism, the scheme that it needs, and its hash function. Without one, the host has hashed the data.
-pub const MECHANISMS: [(CK_MECHANISM_TYPE, Scheme, Option<Hash>); 10] = [
-    (CKM_ECDSA, Scheme::EcdsaP256, None),
-    (CKM_ECDSA_SHA256, Scheme::EcdsaP256, Some(Hash::Sha256)),
-    (CKM_ECDSA_SHA384, Scheme::EcdsaP256, Some(Hash::Sha384)),
-    (CKM_ECDSA_SHA512, Scheme::EcdsaP256, Some(Hash::Sha512)),
+/// Each mechanism, the scheme that it needs, and its hash function. Without one, the module does not hash.
+pub const MECHANISMS: [(CK_MECHANISM_TYPE, Scheme, Option<Hash>); 11] = [
+    (CKM_ECDSA, Scheme::Ecdsa, None),
+    (CKM_ECDSA_SHA256, Scheme::Ecdsa, Some(Hash::Sha256)),
+    (CKM_ECDSA_SHA384, Scheme::Ecdsa, Some(Hash::Sha384)),
+    (CKM_ECDSA_SHA512, Scheme::Ecdsa, Some(Hash::Sha512)),
+    (CKM_EDDSA, Scheme::Ed25519, None),
     (CKM_RSA_PKCS, Scheme::RsaPkcs1, None),
     (CKM_SHA256_RSA_PKCS, Scheme::RsaPkcs1, Some(Hash::Sha256)),
     (CKM_SHA384_RSA_PKCS, Scheme::RsaPkcs1, Some(Hash::Sha384)),
@@ -24,6 +25,8 @@ pub const MECHANISMS: [(CK_MECHANISM_TYPE, Scheme, Option<Hash>); 10] = [
 const PSS_PARAMETERS: [CK_ULONG; 3] = [CKM_SHA256, CKG_MGF1_SHA256, 32];
 /// The longest input that the host has hashed is a DigestInfo of SHA-512.
 const HASHED_MAX: usize = 19 + 64;
+/// A message is sent within a signed intent, which cannot be larger.
+const MESSAGE_MAX: usize = 64 * 1024;
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Hash {
@@ -77,7 +80,14 @@ impl Digest {
     }
 }
 
+/// What the agent is asked to sign.
+pub enum Content {
+    Digest(Digest),
+    Message(Vec<u8>),
+}
+
 enum Input {
+    Message(Vec<u8>),
     Hashed(Vec<u8>),
     Sha256(Sha256),
     Sha384(Sha384),
@@ -97,21 +107,25 @@ impl Operation {
             let cause = format!("the mechanism {mechanism:#x} is not supported");
             return Err(refuse(CKR_MECHANISM_INVALID, &cause));
         };
-        if !key.signs_digests {
-            return Err(refuse(CKR_KEY_FUNCTION_NOT_PERMITTED, "PKCS#11 needs a key with the purpose raw"));
+        if !key.can_sign {
+            let cause = format!("PKCS#11 needs a key with the purpose {}", key.scheme.purpose());
+            return Err(refuse(CKR_KEY_FUNCTION_NOT_PERMITTED, &cause));
         }
         if scheme != key.scheme {
-            let cause = format!("its scheme is {}, but the mechanism needs {}", key.scheme.name(), scheme.name());
+            let needed = scheme.name(key.bits.clamp(*scheme.bits().start(), *scheme.bits().end()));
+            let cause = format!("its scheme is {}, but the mechanism needs {needed}", key.scheme.name(key.bits));
             return Err(refuse(CKR_KEY_TYPE_INCONSISTENT, &cause));
         }
         if scheme == Scheme::RsaPss && parameters != PSS_PARAMETERS.map(CK_ULONG::to_ne_bytes).as_flattened() {
             let cause = "PSS needs SHA-256, MGF1 with SHA-256, and a salt of 32 bytes";
             return Err(refuse(CKR_MECHANISM_PARAM_INVALID, cause));
         }
+        // For EdDSA, parameters select Ed25519ctx or Ed25519ph.
         if scheme != Scheme::RsaPss && !parameters.is_empty() {
             return Err(refuse(CKR_MECHANISM_PARAM_INVALID, "the mechanism takes no parameters"));
         }
         let input = match hash {
+            None if scheme == Scheme::Ed25519 => Input::Message(Vec::new()),
             None => Input::Hashed(Vec::new()),
             Some(Hash::Sha256) => Input::Sha256(Sha256::new()),
             Some(Hash::Sha384) => Input::Sha384(Sha384::new()),
@@ -122,8 +136,9 @@ impl Operation {
 
     pub fn update(&mut self, part: &[u8]) -> Result<()> {
         match &mut self.input {
-            Input::Hashed(bytes) if part.len() > HASHED_MAX - bytes.len() => return Err(not_a_digest(&self.key)),
-            Input::Hashed(bytes) => bytes.extend(part),
+            Input::Hashed(bytes) if part.len() > HASHED_MAX - bytes.len() => return Err(wrong_input(&self.key)),
+            Input::Message(bytes) if part.len() > MESSAGE_MAX - bytes.len() => return Err(wrong_input(&self.key)),
+            Input::Hashed(bytes) | Input::Message(bytes) => bytes.extend(part),
             Input::Sha256(hasher) => hasher.update(part),
             Input::Sha384(hasher) => hasher.update(part),
             Input::Sha512(hasher) => hasher.update(part),
@@ -131,31 +146,34 @@ impl Operation {
         Ok(())
     }
 
-    pub fn finish(self) -> Result<Digest> {
+    pub fn finish(self) -> Result<Content> {
         let digest = match self.input {
+            Input::Message(bytes) => return Ok(Content::Message(bytes)),
             Input::Hashed(bytes) => match self.key.scheme {
                 // Other lengths are a weak hash, or data that nobody has hashed and of which ECDSA would sign a part.
-                Scheme::EcdsaP256 => Hash::ALL.into_iter().find_map(|hash| Digest::new(hash, &bytes)),
+                Scheme::Ecdsa => Hash::ALL.into_iter().find_map(|hash| Digest::new(hash, &bytes)),
                 Scheme::RsaPkcs1 => Digest::from_digest_info(&bytes),
                 Scheme::RsaPss => Digest::new(Hash::Sha256, &bytes),
+                Scheme::Ed25519 => None,
             },
             Input::Sha256(hasher) => Digest::new(Hash::Sha256, &hasher.finalize()),
             Input::Sha384(hasher) => Digest::new(Hash::Sha384, &hasher.finalize()),
             Input::Sha512(hasher) => Digest::new(Hash::Sha512, &hasher.finalize()),
         };
-        let mut digest = digest.ok_or_else(|| not_a_digest(&self.key))?;
-        if self.key.scheme == Scheme::EcdsaP256 {
+        let mut digest = digest.ok_or_else(|| wrong_input(&self.key))?;
+        if self.key.scheme == Scheme::Ecdsa {
             // ECDSA uses only as many bits as the curve's order has.
-            digest.bytes.truncate(32);
-            digest.hash = Hash::Sha256;
+            digest.bytes.truncate(self.key.bits / 8);
+            digest.hash = if digest.bytes.len() == 32 { Hash::Sha256 } else { Hash::Sha384 };
         }
-        Ok(digest)
+        Ok(Content::Digest(digest))
     }
 }
 
-fn not_a_digest(key: &Key) -> Failure {
+fn wrong_input(key: &Key) -> Failure {
     let (code, expected) = match key.scheme {
-        Scheme::EcdsaP256 => (CKR_DATA_LEN_RANGE, "a digest of 32, 48 or 64 bytes"),
+        Scheme::Ecdsa => (CKR_DATA_LEN_RANGE, "a digest of 32, 48 or 64 bytes"),
+        Scheme::Ed25519 => (CKR_DATA_LEN_RANGE, "a message of less than 64 KiB"),
         Scheme::RsaPkcs1 => (CKR_DATA_INVALID, "a DigestInfo of SHA-256, SHA-384 or SHA-512"),
         Scheme::RsaPss => (CKR_DATA_LEN_RANGE, "a SHA-256 digest"),
     };
@@ -181,7 +199,8 @@ mod tests {
     fn digest(scheme: Scheme, mechanism: CK_MECHANISM_TYPE, parts: &[&[u8]]) -> Result<Digest> {
         let mut operation = start(scheme, mechanism, if scheme == Scheme::RsaPss { &PSS_PARAMETERS } else { &[] })?;
         parts.iter().try_for_each(|part| operation.update(part))?;
-        operation.finish()
+        let Content::Digest(digest) = operation.finish()? else { panic!("not a digest") };
+        Ok(digest)
     }
 
     /// Encodes a DigestInfo with a DER library.
@@ -217,7 +236,7 @@ mod tests {
             let (first, second) = data.split_at(at.index(data.len() + 1));
             let rsa = digest(Scheme::RsaPkcs1, CKM_SHA512_RSA_PKCS, &[first, second]).unwrap();
             prop_assert_eq!(rsa, Digest { hash: Hash::Sha512, bytes: Sha512::digest(&data).to_vec() });
-            let ecdsa = digest(Scheme::EcdsaP256, CKM_ECDSA_SHA384, &[first, second]).unwrap();
+            let ecdsa = digest(Scheme::Ecdsa, CKM_ECDSA_SHA384, &[first, second]).unwrap();
             prop_assert_eq!(ecdsa, Digest { hash: Hash::Sha256, bytes: Sha384::digest(&data)[..32].to_vec() });
         }
     }
@@ -227,7 +246,7 @@ mod tests {
         let accepted = |scheme, mechanism| -> Vec<usize> {
             (0..200).filter(|length| digest(scheme, mechanism, &[&vec![7; *length]]).is_ok()).collect()
         };
-        assert_eq!(accepted(Scheme::EcdsaP256, CKM_ECDSA), [32, 48, 64]);
+        assert_eq!(accepted(Scheme::Ecdsa, CKM_ECDSA), [32, 48, 64]);
         assert_eq!(accepted(Scheme::RsaPss, CKM_RSA_PKCS_PSS), [32]);
         assert!(accepted(Scheme::RsaPkcs1, CKM_RSA_PKCS).is_empty());
         let sha1 = hex::decode("3021300906052b0e03021a05000414").unwrap();
@@ -235,8 +254,15 @@ mod tests {
     }
 
     #[test]
+    fn eddsa_takes_a_bounded_message_and_no_parameters() {
+        let failure = digest(Scheme::Ed25519, CKM_EDDSA, &[&vec![7; MESSAGE_MAX], &[7]]).unwrap_err();
+        assert_eq!(failure.code, CKR_DATA_LEN_RANGE);
+        assert_eq!(start(Scheme::Ed25519, CKM_EDDSA, &[1, 0, 0]).err().unwrap().code, CKR_MECHANISM_PARAM_INVALID);
+    }
+
+    #[test]
     fn a_key_signs_only_with_its_own_padding_and_parameters() {
-        for scheme in [Scheme::EcdsaP256, Scheme::RsaPkcs1, Scheme::RsaPss] {
+        for scheme in [Scheme::Ecdsa, Scheme::Ed25519, Scheme::RsaPkcs1, Scheme::RsaPss] {
             for (mechanism, ..) in MECHANISMS.into_iter().filter(|(_, needed, _)| *needed != scheme) {
                 assert_eq!(digest(scheme, mechanism, &[]).unwrap_err().code, CKR_KEY_TYPE_INCONSISTENT);
             }

@@ -1,6 +1,6 @@
 //! The objects of the token. Each key appears as a private key, a public key and, if it has one, a certificate.
 
-use crate::key::{Certificate, Key, Public};
+use crate::key::{Certificate, Key, Public, Scheme};
 use crate::mechanism::MECHANISMS;
 use cryptoki_sys::*;
 use sha2::{Digest, Sha256};
@@ -104,14 +104,14 @@ fn any_key(class: CK_OBJECT_CLASS, key: &Key) -> Attributes {
     all.insert(CKA_KEY_GEN_MECHANISM, number(CK_UNAVAILABLE_INFORMATION));
     match &key.public {
         Public::Ec { parameters, point } => all.extend([
-            (CKA_KEY_TYPE, number(CKK_EC)),
+            (CKA_KEY_TYPE, number(if key.scheme == Scheme::Ed25519 { CKK_EC_EDWARDS } else { CKK_EC })),
             (CKA_EC_PARAMS, parameters.clone()),
             (CKA_EC_POINT, point.clone()),
         ]),
         Public::Rsa { modulus, exponent } => all.extend([
             (CKA_KEY_TYPE, number(CKK_RSA)),
             (CKA_MODULUS, modulus.clone()),
-            (CKA_MODULUS_BITS, number(key.scheme.bits() as CK_ULONG)),
+            (CKA_MODULUS_BITS, number(key.bits as CK_ULONG)),
             (CKA_PUBLIC_EXPONENT, exponent.clone()),
         ]),
     }
@@ -120,7 +120,7 @@ fn any_key(class: CK_OBJECT_CLASS, key: &Key) -> Attributes {
 
 fn private_key(key: &Key) -> Attributes {
     let mut all = any_key(CKO_PRIVATE_KEY, key);
-    all.extend(flags(key.signs_digests, &[CKA_SIGN]));
+    all.extend(flags(key.can_sign, &[CKA_SIGN]));
     all.extend(flags(true, &[CKA_SENSITIVE]));
     all.extend(flags(false, &[CKA_WRAP_WITH_TRUSTED]));
     all.extend(flags(false, &[CKA_EXTRACTABLE, CKA_ALWAYS_AUTHENTICATE, CKA_DECRYPT, CKA_SIGN_RECOVER, CKA_UNWRAP]));

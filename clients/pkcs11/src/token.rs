@@ -198,7 +198,7 @@ impl Token {
     pub fn signature_length(&self, session: CK_SESSION_HANDLE) -> Result<usize> {
         let mut state = self.lock();
         let operation = state.session(session)?.signing.as_ref().ok_or(CKR_OPERATION_NOT_INITIALIZED)?;
-        Ok(operation.key.scheme.signature_length())
+        Ok(operation.key.signature_length())
     }
 
     /// Ends the session's operation. Any error ends it, so that a signature never covers data with a part missing.
