@@ -24,14 +24,15 @@ const jtiBytes = 16
 // Algorithm is the `alg` of a JWT.
 type Algorithm string
 
-// The algorithms, for keys of the schemes [P256], [RSAPKCS1] and [RSAPSS].
+// The algorithms, for [P256], [P384], RSA PKCS#1 and RSA PSS keys.
 const (
 	ES256 Algorithm = "ES256"
+	ES384 Algorithm = "ES384"
 	RS256 Algorithm = "RS256"
 	PS256 Algorithm = "PS256"
 )
 
-var algorithmSchemes = map[Algorithm]Scheme{ES256: P256, RS256: RSAPKCS1, PS256: RSAPSS}
+var algorithmSchemes = map[Algorithm][]Scheme{ES256: {P256}, ES384: {P384}, RS256: pkcs1Schemes, PS256: pssSchemes}
 
 // JWT is a signed JSON Web Token.
 type JWT struct {
@@ -41,7 +42,7 @@ type JWT struct {
 
 // SignJWT signs a JWT with a key of the purpose jwt. The claims are any value that encodes as a JSON object.
 //
-// It adds `exp`, and a `kid` that is the key's thumbprint (RFC 7638). It also adds `iat` and a random `jti`, unless the
+// It adds `exp`, and a header that [WithJWTHeader] can change. It also adds `iat` and a random `jti`, unless the
 // claims have them. An auditor who can guess your own `jti` and your other claims can rebuild the token.
 func (c *Client) SignJWT(
 	ctx context.Context, key Key, algorithm Algorithm, claims any, lifetime time.Duration, opts ...Option,
@@ -50,12 +51,16 @@ func (c *Client) SignJWT(
 	if err != nil {
 		return nil, err
 	}
-	if !pin.mayBe(algorithmSchemes[algorithm]) || len(key.Path) > 0 {
-		return nil, usage("the algorithm %q does not fit the key %s: ES256 needs %s, RS256 %s and PS256 %s, without a path",
-			algorithm, key.Name, P256, RSAPKCS1, RSAPSS)
+	if !pin.mayBeAny(algorithmSchemes[algorithm]...) || len(key.Path) > 0 {
+		return nil, usage("the algorithm %q does not fit the key %s: ES256 needs P-256, ES384 P-384, "+
+			"RS256 RSA with PKCS#1 and PS256 RSA with PSS, without a path", algorithm, key.Name)
 	}
-	pin.schemes = []Scheme{algorithmSchemes[algorithm]}
-	draft, err := newJWTDraft(algorithm, thumbprint(pin), claims, lifetime)
+	pin.schemes = algorithmSchemes[algorithm]
+	header, err := resolveJWTHeader(opts, thumbprint(pin))
+	if err != nil {
+		return nil, err
+	}
+	draft, err := newJWTDraft(algorithm, header, claims, lifetime)
 	if err != nil {
 		return nil, err
 	}
@@ -81,7 +86,7 @@ func (c *Client) SignJWT(
 // jwtDraft is a JWT without its times and its ID.
 type jwtDraft struct {
 	algorithm       Algorithm
-	keyID           string
+	header          JWTHeader
 	claims          map[string]json.RawMessage
 	issuer, subject string
 	audiences       []string
@@ -89,8 +94,8 @@ type jwtDraft struct {
 	issuedAt, lifetime int64
 }
 
-func newJWTDraft(algorithm Algorithm, keyID string, claims any, lifetime time.Duration) (*jwtDraft, error) {
-	d := &jwtDraft{algorithm: algorithm, keyID: keyID, lifetime: int64(lifetime / time.Second)}
+func newJWTDraft(algorithm Algorithm, header JWTHeader, claims any, lifetime time.Duration) (*jwtDraft, error) {
+	d := &jwtDraft{algorithm: algorithm, header: header, lifetime: int64(lifetime / time.Second)}
 	if d.lifetime <= 0 {
 		return nil, usage("the lifetime of a JWT must be at least a second")
 	}
@@ -127,26 +132,26 @@ func (d *jwtDraft) complete(s stamp) (signingInput, content []byte) {
 	}
 	// This cannot fail, because every value is valid JSON.
 	payload, _ := json.Marshal(claims)
-	header := fmt.Appendf(nil, `{"alg":%q,"typ":"JWT","kid":%q}`, d.algorithm, d.keyID)
+	header := d.header.encode(d.algorithm)
 	signingInput = []byte(base64URL(header) + "." + base64URL(payload))
 	for _, name := range []string{"iss", "aud", "sub", "iat", "exp", "jti"} {
 		delete(claims, name)
 	}
-	digest := sha256.Sum256(signingInput)
+	digest := pin{schemes: algorithmSchemes[d.algorithm]}.signingInput(signingInput)
 	return signingInput, contract.Numbered("sign_jwt", contract.Encode("JwtBody", contract.Fields{
-		"algorithm": string(d.algorithm), "type": "JWT", "issuer": d.issuer, "audiences": d.audiences,
+		"algorithm": string(d.algorithm), "type": d.header.Typ, "issuer": d.issuer, "audiences": d.audiences,
 		"subject": d.subject, "issued_at": issuedAt, "expires_at": issuedAt + d.lifetime,
-		"claims": slices.Sorted(maps.Keys(claims)), "digest": digest[:],
+		"claims": slices.Sorted(maps.Keys(claims)), "digest": digest,
 	}))
 }
 
-// thumbprint returns the RFC 7638 thumbprint of a P-256 or RSA key.
+// thumbprint returns the RFC 7638 thumbprint of a P-256, P-384 or RSA key.
 func thumbprint(p pin) string {
 	var members []byte
 	switch key := p.public.(type) {
 	case *ecdsa.PublicKey:
-		x, y := key.X.FillBytes(make([]byte, scalarBytes)), key.Y.FillBytes(make([]byte, scalarBytes))
-		members = fmt.Appendf(nil, `{"crv":"P-256","kty":"EC","x":%q,"y":%q}`, base64URL(x), base64URL(y))
+		x, y := key.X.FillBytes(make([]byte, curveBytes(key))), key.Y.FillBytes(make([]byte, curveBytes(key)))
+		members = fmt.Appendf(nil, `{"crv":%q,"kty":"EC","x":%q,"y":%q}`, key.Params().Name, base64URL(x), base64URL(y))
 	case *rsa.PublicKey:
 		exponent := big.NewInt(int64(key.E)).Bytes()
 		members = fmt.Appendf(nil, `{"e":%q,"kty":"RSA","n":%q}`, base64URL(exponent), base64URL(key.N.Bytes()))

@@ -3,7 +3,9 @@ package tigertally
 import (
 	"cmp"
 	"context"
+	"maps"
 	"reflect"
+	"slices"
 
 	"tigertally.example/tigertally/internal/contract"
 )
@@ -22,8 +24,11 @@ const (
 // The numbers of KeySpecBody and HsmKeySpecBody (types.proto).
 var (
 	thresholdSchemes = map[Scheme]int{Secp256k1: 1, Ed25519: 2, Taproot: 3}
-	hsmSchemes       = map[Scheme]int{P256: 1, Secp256k1: 2, Ed25519: 3, RSAPSS: 4, RSAPKCS1: 5}
-	purposes         = map[Purpose]int{
+	hsmSchemes       = map[Scheme]int{
+		P256: 1, Secp256k1: 2, Ed25519: 3, RSAPSS: 4, RSAPKCS1: 5,
+		P384: 6, RSA2048PSS: 7, RSA2048PKCS1: 8, RSA4096PSS: 9, RSA4096PKCS1: 10,
+	}
+	purposes = map[Purpose]int{
 		PurposeTransaction: purposeTransaction, PurposeMessage: purposeMessage, PurposeRaw: purposeRaw,
 		PurposeJWT: purposeJWT,
 	}
@@ -87,7 +92,7 @@ func (c *Client) keySpecBody(ctx context.Context, spec KeySpec) (contract.Fields
 	case spec.HSM == (spec.Threshold > 0) || !spec.HSM && spec.Home != "":
 		return nil, usage("a key needs either a Threshold, or HSM and an optional Home")
 	case spec.HSM && hsmSchemes[spec.Scheme] == 0:
-		return nil, usage("an HSM key has the scheme %s, %s, %s, %s or %s", P256, Secp256k1, Ed25519, RSAPSS, RSAPKCS1)
+		return nil, usage("an HSM key has one of the schemes %s", slices.Sorted(maps.Keys(hsmSchemes)))
 	case !spec.HSM && thresholdSchemes[spec.Scheme] == 0:
 		return nil, usage("a threshold key has the scheme %s, %s or %s", Secp256k1, Ed25519, Taproot)
 	case purpose == 0 || purpose == purposeJWT && !spec.HSM:

@@ -4,9 +4,10 @@ import (
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/ed25519"
+	"crypto/elliptic"
 	"crypto/rsa"
 	"crypto/sha256"
-	_ "crypto/sha512" // registers the hashes of rsa-3072-pkcs1
+	"crypto/sha512"
 	"slices"
 
 	"github.com/btcsuite/btcd/btcec/v2/schnorr"
@@ -30,6 +31,17 @@ const (
 	P256      Scheme = "ecdsa-p256"
 	RSAPSS    Scheme = "rsa-3072"
 	RSAPKCS1  Scheme = "rsa-3072-pkcs1"
+
+	P384         Scheme = "ecdsa-p384"
+	RSA2048PSS   Scheme = "rsa-2048"
+	RSA2048PKCS1 Scheme = "rsa-2048-pkcs1"
+	RSA4096PSS   Scheme = "rsa-4096"
+	RSA4096PKCS1 Scheme = "rsa-4096-pkcs1"
+)
+
+var (
+	pssSchemes   = []Scheme{RSA2048PSS, RSAPSS, RSA4096PSS}
+	pkcs1Schemes = []Scheme{RSA2048PKCS1, RSAPKCS1, RSA4096PKCS1}
 )
 
 // Key names a signing key, and pins its public key.
@@ -54,15 +66,25 @@ type pin struct {
 
 func (k Key) pin() (pin, error) {
 	p := pin{public: keys.Parse(k.PublicKey)}
-	switch p.public.(type) {
+	switch public := p.public.(type) {
 	case ed25519.PublicKey:
 		p.schemes = []Scheme{Ed25519}
 	case *ecdsa.PublicKey:
 		p.schemes = []Scheme{P256}
+		if public.Curve == elliptic.P384() {
+			p.schemes = []Scheme{P384}
+		}
 	case *secp256k1.PublicKey:
 		p.schemes = []Scheme{Secp256k1}
 	case *rsa.PublicKey:
-		p.schemes = []Scheme{RSAPSS, RSAPKCS1}
+		switch public.N.BitLen() {
+		case 2048:
+			p.schemes = []Scheme{RSA2048PSS, RSA2048PKCS1}
+		case 4096:
+			p.schemes = []Scheme{RSA4096PSS, RSA4096PKCS1}
+		default:
+			p.schemes = []Scheme{RSAPSS, RSAPKCS1}
+		}
 	default:
 		return p, usage("the PublicKey of %s is not a public key in PEM or DER; see `tally key show %[1]s`", k.Name)
 	}
@@ -82,9 +104,14 @@ func (k Key) pin() (pin, error) {
 
 func (p pin) mayBe(scheme Scheme) bool { return slices.Contains(p.schemes, scheme) }
 
+func (p pin) mayBeAny(schemes ...Scheme) bool { return slices.ContainsFunc(schemes, p.mayBe) }
+
+// curveBytes returns the size of a coordinate, and of r or s.
+func curveBytes(key *ecdsa.PublicKey) int { return key.Params().BitSize / 8 }
+
 // hashes lists the hash functions whose digests the key signs.
 func (p pin) hashes() []crypto.Hash {
-	if p.mayBe(RSAPKCS1) {
+	if p.mayBeAny(P256, P384) || p.mayBeAny(pkcs1Schemes...) {
 		return []crypto.Hash{crypto.SHA256, crypto.SHA384, crypto.SHA512}
 	}
 	return []crypto.Hash{crypto.SHA256}
@@ -99,6 +126,10 @@ func hashOfSize(size int) crypto.Hash {
 func (p pin) signingInput(message []byte) []byte {
 	if p.mayBe(Ed25519) {
 		return message
+	}
+	if p.mayBe(P384) {
+		digest := sha512.Sum384(message)
+		return digest[:]
 	}
 	if p.mayBe(Taproot) {
 		// The tagged hash of BIP-340.
@@ -130,10 +161,10 @@ func (p pin) verify(signed, signature []byte) bool {
 		return ed25519.Verify(key, signed, signature)
 	case *rsa.PublicKey:
 		pss := &rsa.PSSOptions{SaltLength: sha256.Size}
-		return p.mayBe(RSAPSS) && rsa.VerifyPSS(key, crypto.SHA256, signed, signature, pss) == nil ||
-			p.mayBe(RSAPKCS1) && rsa.VerifyPKCS1v15(key, hashOfSize(len(signed)), signed, signature) == nil
+		return p.mayBeAny(pssSchemes...) && rsa.VerifyPSS(key, crypto.SHA256, signed, signature, pss) == nil ||
+			p.mayBeAny(pkcs1Schemes...) && rsa.VerifyPKCS1v15(key, hashOfSize(len(signed)), signed, signature) == nil
 	case *ecdsa.PublicKey:
-		if len(signature) != 2*scalarBytes {
+		if len(signature) != 2*curveBytes(key) {
 			return false
 		}
 		r, s := splitScalars(signature)

@@ -2,6 +2,7 @@ package tigertally
 
 import (
 	"context"
+	"crypto/ecdsa"
 	"crypto/sha256"
 	"maps"
 	"math"
@@ -242,7 +243,8 @@ func decodeSigned(id requestID, response contract.Message) *Signed {
 }
 
 // SignMessage signs a message with a key of the purpose message. Ed25519 signs the message itself, and ECDSA and RSA
-// sign its SHA-256. A threshold secp256k1 key signs under the EIP-191 prefix instead: use the package ethereum for it.
+// sign its SHA-256, or with P-384 its SHA-384. A threshold secp256k1 key signs under the EIP-191 prefix instead: use
+// the package ethereum for it.
 func (c *Client) SignMessage(ctx context.Context, key Key, message []byte, opts ...Option) (*Signed, error) {
 	pin, err := key.pin()
 	if err != nil {
@@ -252,7 +254,7 @@ func (c *Client) SignMessage(ctx context.Context, key Key, message []byte, opts 
 	return c.Sign(ctx, params, pin.check(pin.signingInput(message)), opts...)
 }
 
-// SignDigest signs a digest with a key of the purpose raw. The digest has 32 bytes. A key of the scheme rsa-3072-pkcs1
+// SignDigest signs a digest with a key of the purpose raw. The digest has 32 bytes. A P-256, P-384 or RSA PKCS#1 key
 // also signs SHA-384 and SHA-512 digests.
 func (c *Client) SignDigest(ctx context.Context, key Key, digest []byte, opts ...Option) (*Signed, error) {
 	pin, err := key.pin()
@@ -261,6 +263,10 @@ func (c *Client) SignDigest(ctx context.Context, key Key, digest []byte, opts ..
 	}
 	if !slices.Contains(pin.hashes(), hashOfSize(len(digest))) {
 		return nil, usage("the digest has %d bytes, but the key %s signs only %v", len(digest), key.Name, pin.hashes())
+	}
+	if public, ok := pin.public.(*ecdsa.PublicKey); ok {
+		// ECDSA uses only as many bytes as its curve has, and nodes accept no more.
+		digest = digest[:min(len(digest), curveBytes(public))]
 	}
 	params := SignParams{Key: key.Name, Path: key.Path, Kind: KindRawDigest, Content: digest}
 	return c.Sign(ctx, params, pin.check(digest), opts...)

@@ -72,7 +72,7 @@ func (s *signer) Sign(_ io.Reader, digest []byte, opts crypto.SignerOpts) ([]byt
 	if err != nil {
 		return nil, err
 	}
-	if s.pin.mayBe(P256) || s.pin.mayBe(Secp256k1) {
+	if s.pin.mayBeAny(P256, P384, Secp256k1) {
 		var parts ecdsaSignature
 		parts.R, parts.S = splitScalars(signed.Signature)
 		return asn1.Marshal(parts)
@@ -98,11 +98,11 @@ func (s *signer) check(digest []byte, opts crypto.SignerOpts) error {
 		return usage("a digest of %v has %d bytes, not %d", hash, hash.Size(), len(digest))
 	}
 	pss, isPSS := opts.(*rsa.PSSOptions)
-	if isPSS && !s.pin.mayBe(RSAPSS) {
-		return usage("the key %s has the scheme %s, but PSS padding needs %s", name, s.pin.schemes[0], RSAPSS)
+	if isPSS && !s.pin.mayBeAny(pssSchemes...) {
+		return usage("the key %s has the scheme %s, but PSS padding needs one of %s", name, s.pin.schemes[0], pssSchemes)
 	}
-	if !isPSS && s.pin.mayBe(RSAPSS) {
-		return usage("the key %s signs only with PSS padding; ask for that, or use a key of the scheme %s", name, RSAPKCS1)
+	if !isPSS && s.pin.mayBeAny(pssSchemes...) {
+		return usage("the key %s signs only with PSS padding; ask for that, or use a key of one of %s", name, pkcs1Schemes)
 	}
 	if isPSS && !slices.Contains([]int{rsa.PSSSaltLengthAuto, rsa.PSSSaltLengthEqualsHash, sha256.Size}, pss.SaltLength) {
 		return usage("the key %s signs only with a salt of %d bytes", name, sha256.Size)

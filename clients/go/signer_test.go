@@ -27,7 +27,7 @@ func TestTheSignerRefusesWhatTheKeyCannotSign(t *testing.T) {
 		return errorOf(must(client.Signer(t.Context(), key)).Sign(nil, make([]byte, size), opts))
 	}
 	for name, err := range map[string]error{
-		"SHA-384 with P-256":     sign(p256, 48, crypto.SHA384),
+		"SHA-1 with P-256":       sign(p256, 20, crypto.SHA1),
 		"another hash":           sign(pkcs1, 32, crypto.SHA3_256),
 		"a short digest":         sign(pkcs1, 32, crypto.SHA512),
 		"PSS with a PKCS#1 key":  sign(pkcs1, 32, &rsa.PSSOptions{Hash: crypto.SHA256}),
@@ -50,7 +50,9 @@ func TestTheClusterSignsACertificateAndATLSHandshake(t *testing.T) {
 		handshake   tls.SignatureScheme
 		version     uint16
 	}{
-		"raw-p256":  {x509.ECDSAWithSHA256, tls.ECDSAWithP256AndSHA256, tls.VersionTLS13},
+		"raw-p256":  {x509.ECDSAWithSHA384, tls.ECDSAWithP256AndSHA256, tls.VersionTLS13},
+		"raw-p384":  {x509.ECDSAWithSHA512, tls.ECDSAWithP384AndSHA384, tls.VersionTLS13},
+		"raw-2048":  {x509.SHA256WithRSA, tls.PKCS1WithSHA256, tls.VersionTLS12},
 		"raw-pss":   {x509.SHA256WithRSAPSS, tls.PSSWithSHA256, tls.VersionTLS13},
 		"raw-pkcs1": {x509.SHA384WithRSA, tls.PKCS1WithSHA256, tls.VersionTLS12},
 		"fast":      {x509.PureEd25519, tls.Ed25519, tls.VersionTLS13},

@@ -22,8 +22,10 @@ RULES = """
 @id("taproot-messages")
 permit (principal == Client::"payouts-1", action == Action::"sign_message", resource == Key::"btc-regtest");
 @id("notes") permit (principal == Client::"payouts-1", action == Action::"sign_message", resource)
-when { [Key::"notes-p256", Key::"notes-pss", Key::"notes-pkcs1", Key::"issuer-p256"].contains(resource) };
+when { [Key::"notes-p256", Key::"notes-p384", Key::"notes-pss", Key::"notes-pkcs1", Key::"issuer-p256"].contains(resource) };
 @id("raw-p256") permit (principal == Client::"payouts-1", action == Action::"sign_raw", resource == Key::"raw-p256");
+@id("raw-p384") permit (principal == Client::"payouts-1", action == Action::"sign_raw", resource == Key::"raw-p384");
+@id("raw-2048") permit (principal == Client::"payouts-1", action == Action::"sign_raw", resource == Key::"raw-2048");
 @id("raw-pkcs1") permit (principal == Client::"payouts-1", action == Action::"sign_raw", resource == Key::"raw-pkcs1");
 @id("raw-pss") permit (principal == Client::"payouts-1", action == Action::"sign_raw", resource == Key::"raw-pss");
 @id("data") permit (principal == Client::"payouts-1",
@@ -60,9 +62,12 @@ THRESHOLD_KEYS = {
 }
 HSM_KEYS = {
     "notes-p256": ("ecdsa-p256", "message"),
+    "notes-p384": ("ecdsa-p384", "message"),
     "notes-pss": ("rsa-3072", "message"),
     "notes-pkcs1": ("rsa-3072-pkcs1", "message"),
     "raw-p256": ("ecdsa-p256", "raw"),
+    "raw-p384": ("ecdsa-p384", "raw"),
+    "raw-2048": ("rsa-2048-pkcs1", "raw"),
     "raw-pkcs1": ("rsa-3072-pkcs1", "raw"),
     "raw-pss": ("rsa-3072", "raw"),
     "issuer-p256": ("ecdsa-p256", "jwt"),
@@ -86,19 +91,19 @@ TYPED_DATA = {
 }
 
 
-def create(cluster: Cluster, with_rsa: bool = True) -> dict[str, Any]:
+def create(cluster: Cluster, only_p256: bool = False) -> dict[str, Any]:
     """Creates the keys, and returns every value by its name. A key's value extends the result of `key create`."""
     values: dict[str, Any] = {name: threshold_key(cluster, name, *spec) for name, spec in THRESHOLD_KEYS.items()}
     # The profile lists node-1 first, so the SDKs have to follow a redirection to the home node.
     for name, (scheme, purpose) in HSM_KEYS.items():
-        if scheme.startswith("rsa") and not with_rsa:
+        if only_p256 and scheme != "ecdsa-p256":
             continue
         key = cluster.tally(f"key create {name} --backing hsm --scheme {scheme} --purpose {purpose} --home node-2")
         values[name] = key | {"spki": key["public_key"]}
     cluster.tally("wrap create data --home node-3")
     cluster.tally("wrap create vault")
     cluster.tally("domain create cards --home node-1 --reuse per-subject")
-    values["digests"] = {name: hashlib.new(name, b"release").hexdigest() for name in ("sha256", "sha512")}
+    values["digests"] = {name: hashlib.new(name, b"release").hexdigest() for name in ("sha256", "sha384", "sha512")}
     values["payments"] = {
         "small": usdc(VENDOR, 10, nonce=100),
         "second": usdc(VENDOR, 11, nonce=101),

@@ -58,12 +58,14 @@ def solana_transaction(_: Cluster, call: Any, result: Any) -> None:
 
 
 def message(_: Cluster, call: Any, result: Any) -> None:
-    _verify(call, result, bytes.fromhex(call["message"]), hashes.SHA256())
+    algorithm = hashes.SHA384() if call["key"].endswith("p384") else hashes.SHA256()
+    _verify(call, result, bytes.fromhex(call["message"]), algorithm)
 
 
 def digest(_: Cluster, call: Any, result: Any) -> None:
     data = bytes.fromhex(call["digest"])
-    _verify(call, result, data, utils.Prehashed(hashes.SHA256() if len(data) == 32 else hashes.SHA512()))
+    algorithm = {32: hashes.SHA256(), 48: hashes.SHA384(), 64: hashes.SHA512()}[len(data)]
+    _verify(call, result, data, utils.Prehashed(algorithm))
 
 
 def _public_key(call: Any) -> Any:
@@ -75,7 +77,7 @@ def _verify(call: Any, result: Any, data: bytes, algorithm: Any) -> None:
     if isinstance(key, ed25519.Ed25519PublicKey):
         key.verify(signature, data)
     elif isinstance(key, ec.EllipticCurvePublicKey):
-        r, s = int.from_bytes(signature[:32]), int.from_bytes(signature[32:])
+        r, s = int.from_bytes(signature[: key.key_size // 8]), int.from_bytes(signature[key.key_size // 8 :])
         key.verify(utils.encode_dss_signature(r, s), data, ec.ECDSA(algorithm))
     else:
         pss = padding.PSS(padding.MGF1(hashes.SHA256()), 32)
@@ -86,6 +88,12 @@ def jwt(_: Cluster, call: Any, result: Any) -> None:
     claims = pyjwt.decode(result["token"], _public_key(call), [call["algorithm"]], audience=call["claims"]["aud"])
     assert call["claims"].items() <= claims.items()
     assert claims["exp"] - claims["iat"] == call["lifetime"] and len(claims["jti"]) >= 22
+
+
+def jwt_in_key_set(cluster: Cluster, call: Any, result: Any) -> None:
+    jwt(cluster, call, result)
+    (exported,) = pyjwt.PyJWKSet.from_json(cluster.run(f"key export {call['key']} --format jwks")).keys
+    assert pyjwt.get_unverified_header(result["token"])["kid"] == exported.key_id
 
 
 def key(cluster: Cluster, call: Any, result: Any) -> None:

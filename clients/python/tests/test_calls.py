@@ -315,7 +315,7 @@ class Arguments(Scripted):
             lambda: client.unwrap("vault", wrapped[:40]),
             lambda: client.generate_data_key("vault", size=8),
             lambda: client.generate_data_key("vault", requestId=ID),
-            lambda: client.sign_digest("raw", p256, bytes(64)),
+            lambda: client.sign_digest("raw", p256, bytes(20)),
             lambda: client.sign_message("fast", b"not a key", b"hello"),
             lambda: client.sign_message("fast", p256, b"hello", path=[2**31]),
             lambda: client.sign_jwt("issuer", rsa, {}, algorithm="ES256", lifetime=60),

@@ -19,7 +19,18 @@ const CREATE_ATTEMPT_MS = 90_000;
 
 /** The numbers of `KeySpecBody` and `HsmKeySpecBody` (types.proto). */
 const THRESHOLD_SCHEMES = { "ecdsa-secp256k1": 1, ed25519: 2, "schnorr-secp256k1-taproot": 3 };
-const HSM_SCHEMES = { "ecdsa-p256": 1, "ecdsa-secp256k1": 2, ed25519: 3, "rsa-3072": 4, "rsa-3072-pkcs1": 5 };
+const HSM_SCHEMES = {
+  "ecdsa-p256": 1,
+  "ecdsa-secp256k1": 2,
+  ed25519: 3,
+  "rsa-3072": 4,
+  "rsa-3072-pkcs1": 5,
+  "ecdsa-p384": 6,
+  "rsa-2048": 7,
+  "rsa-2048-pkcs1": 8,
+  "rsa-4096": 9,
+  "rsa-4096-pkcs1": 10,
+};
 const THRESHOLD_PURPOSES = { transaction: 1, message: 2, raw: 3 };
 const HSM_PURPOSES = { ...THRESHOLD_PURPOSES, jwt: 6 };
 

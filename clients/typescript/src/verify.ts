@@ -1,7 +1,7 @@
 // Verifies signatures over messages and digests under a pinned public key.
 
-import { constants, createPublicKey, KeyObject, publicDecrypt, verify } from "node:crypto";
-import { p256 } from "@noble/curves/nist.js";
+import { constants, createHash, createPublicKey, KeyObject, publicDecrypt, verify } from "node:crypto";
+import { p256, p384 } from "@noble/curves/nist.js";
 import { schnorr, secp256k1 } from "@noble/curves/secp256k1.js";
 import { holds, UsageError } from "./errors.js";
 import { base64url, equal, sha256 } from "./wire.js";
@@ -24,7 +24,15 @@ const DIGEST_INFO: Record<number, string> = {
   64: "3051300d060960864801650304020305000440",
 };
 
-const CURVES = { prime256v1: p256, secp256k1 };
+const CURVES = { prime256v1: p256, secp384r1: p384, secp256k1 };
+
+/** ECDSA uses only this many bytes of a longer digest, and nodes accept no more. */
+const NIST_CURVE_BYTES: Record<string, number> = { prime256v1: 32, secp384r1: 48 };
+
+export const curveOf = (key: KeyObject): string => key.asymmetricKeyDetails?.namedCurve ?? "";
+
+/** The hash function with which an ECDSA or RSA key signs messages and JWTs. */
+export const hashOf = (key: KeyObject): string => (curveOf(key) === "secp384r1" ? "sha384" : "sha256");
 
 const isRaw = (key: PublicKey): key is Uint8Array => key instanceof Uint8Array && key.length === RAW_KEY_BYTES;
 
@@ -55,19 +63,26 @@ export function ed25519Verifier(publicKey: Uint8Array, message: Uint8Array): Ver
 
 export function messageVerifier(publicKey: PublicKey, message: Uint8Array): Verifier {
   const key = parsePublicKey(publicKey);
-  if (key.asymmetricKeyType !== "ed25519") return digestVerifier(key, sha256(message));
+  if (key.asymmetricKeyType !== "ed25519") return digestVerifier(key, createHash(hashOf(key)).update(message).digest());
   // 32 bytes do not say which curve they are on. Nobody has the private key for the other one.
   const isTaproot = (signature: Uint8Array) =>
     isRaw(publicKey) && schnorr.verify(signature, schnorr.utils.taggedHash("tally/message", message), publicKey);
   return (signature) => verify(null, message, key, signature) || isTaproot(signature);
 }
 
+export function digestToSign(publicKey: PublicKey, digest: Uint8Array): Uint8Array {
+  const key = parsePublicKey(publicKey);
+  const curveBytes = NIST_CURVE_BYTES[curveOf(key)];
+  const takesAnyHash = key.asymmetricKeyType === "rsa" || curveBytes !== undefined;
+  if (!(takesAnyHash ? digest.length in DIGEST_INFO : digest.length === DIGEST_BYTES)) {
+    throw new UsageError("a digest has 32 bytes, or also 48 or 64 for a P-256, P-384 or RSA PKCS#1 key");
+  }
+  return digest.slice(0, curveBytes);
+}
+
 export function digestVerifier(publicKey: PublicKey, digest: Uint8Array): Verifier {
   const key = parsePublicKey(publicKey);
   const type = key.asymmetricKeyType;
-  if (!(type === "rsa" ? digest.length in DIGEST_INFO : digest.length === DIGEST_BYTES)) {
-    throw new UsageError("a digest has 32 bytes; an rsa-3072-pkcs1 key also signs digests of 48 and 64 bytes");
-  }
   if (type === "ed25519") {
     return (signature) =>
       verify(null, digest, key, signature) || (isRaw(publicKey) && schnorr.verify(signature, digest, publicKey));
@@ -75,8 +90,8 @@ export function digestVerifier(publicKey: PublicKey, digest: Uint8Array): Verifi
   // A public key does not name its padding, and the HSM lets each key use only one.
   if (type === "rsa")
     return (signature) => holds(() => isPkcs1(key, digest, signature)) || isPss(key, digest, signature);
-  const curve = CURVES[key.asymmetricKeyDetails?.namedCurve as keyof typeof CURVES];
-  if (!curve) throw new UsageError("the public key must be of the type Ed25519, P-256, secp256k1 or RSA");
+  const curve = CURVES[curveOf(key) as keyof typeof CURVES];
+  if (!curve) throw new UsageError("the public key must be of the type Ed25519, P-256, P-384, secp256k1 or RSA");
   return (signature) => curve.verify(signature, digest, pointOf(key), { prehash: false });
 }
 

@@ -9,10 +9,15 @@ import type { Address, Key } from "./model.js";
 const SCHEMES: Record<string, string> = {
   "ecdsa-secp256k1": "ECDSA secp256k1",
   "ecdsa-p256": "ECDSA P-256",
+  "ecdsa-p384": "ECDSA P-384",
   "schnorr-secp256k1-taproot": "Schnorr (Taproot)",
   ed25519: "Ed25519",
+  "rsa-2048": "RSA-2048 PSS",
+  "rsa-2048-pkcs1": "RSA-2048 PKCS #1",
   "rsa-3072": "RSA-3072 PSS",
   "rsa-3072-pkcs1": "RSA-3072 PKCS #1",
+  "rsa-4096": "RSA-4096 PSS",
+  "rsa-4096-pkcs1": "RSA-4096 PKCS #1",
 };
 
 const STATE_TONES = {

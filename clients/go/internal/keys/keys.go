@@ -23,7 +23,7 @@ const (
 )
 
 // Parse reads a SubjectPublicKeyInfo in PEM or DER, a 32-byte Ed25519 key or a 33-byte secp256k1 key. It returns an
-// ed25519.PublicKey, an *ecdsa.PublicKey on P-256, a *secp256k1.PublicKey or an *rsa.PublicKey, and otherwise nil.
+// ed25519.PublicKey, an *ecdsa.PublicKey on P-256 or P-384, a *secp256k1.PublicKey, an *rsa.PublicKey or nil.
 func Parse(data []byte) crypto.PublicKey {
 	if block, _ := pem.Decode(bytes.TrimPrefix(data, []byte("\ufeff"))); block != nil {
 		data = block.Bytes
@@ -44,7 +44,7 @@ func Parse(data []byte) crypto.PublicKey {
 	case ed25519.PublicKey, *rsa.PublicKey:
 		return key
 	case *ecdsa.PublicKey:
-		if key.Curve == elliptic.P256() {
+		if key.Curve == elliptic.P256() || key.Curve == elliptic.P384() {
 			return key
 		}
 	}

@@ -13,9 +13,10 @@ from .errors import UsageError
 
 PublicKey: TypeAlias = ed25519.Ed25519PublicKey | ec.EllipticCurvePublicKey | rsa.RSAPublicKey
 
-# The length of an Ed25519 key, of a coordinate, and of r or s.
+# The length of an Ed25519 key, and of a coordinate on secp256k1.
 _FIELD_BYTES = 32
 _HASHES = {32: hashes.SHA256(), 48: hashes.SHA384(), 64: hashes.SHA512()}
+_NIST_CURVES = ("secp256r1", "secp384r1")
 
 PKCS1 = padding.PKCS1v15()
 PSS = padding.PSS(padding.MGF1(hashes.SHA256()), salt_length=32)
@@ -41,8 +42,16 @@ def load(pinned: bytes | str) -> PublicKey:
     )
 
 
-def digest_sizes(key: PublicKey) -> tuple[int, ...]:
-    return tuple(_HASHES) if isinstance(key, rsa.RSAPublicKey) else (_FIELD_BYTES,)
+def curve_name(key: PublicKey) -> str:
+    return key.curve.name if isinstance(key, ec.EllipticCurvePublicKey) else ""
+
+
+def digest_to_sign(key: PublicKey, digest: bytes) -> bytes:
+    """ECDSA uses only as many bytes of a digest as its curve has, and nodes accept no more."""
+    takes_any_hash = isinstance(key, rsa.RSAPublicKey) or curve_name(key) in _NIST_CURVES
+    if len(digest) not in (_HASHES if takes_any_hash else (_FIELD_BYTES,)):
+        raise UsageError("a digest has 32 bytes, or also 48 or 64 for a P-256, P-384 or RSA PKCS#1 key")
+    return digest[: key.key_size // 8] if isinstance(key, ec.EllipticCurvePublicKey) else digest
 
 
 def verifies_digest(
@@ -53,9 +62,10 @@ def verifies_digest(
         if isinstance(key, ed25519.Ed25519PublicKey):
             key.verify(signature, digest)
         elif isinstance(key, ec.EllipticCurvePublicKey):
-            r, s = int.from_bytes(signature[:_FIELD_BYTES]), int.from_bytes(signature[_FIELD_BYTES:])
-            key.verify(utils.encode_dss_signature(r, s), digest, ec.ECDSA(utils.Prehashed(hashes.SHA256())))
-            return len(signature) == 2 * _FIELD_BYTES
+            size = key.key_size // 8
+            der = utils.encode_dss_signature(int.from_bytes(signature[:size]), int.from_bytes(signature[size:]))
+            key.verify(der, digest, ec.ECDSA(utils.Prehashed(_HASHES[len(digest)])))
+            return len(signature) == 2 * size
         elif len(paddings) > 1:
             return any(verifies_digest(key, digest, signature, (one,)) for one in paddings)
         else:
@@ -67,7 +77,8 @@ def verifies_digest(
 
 def verifies_message(key: PublicKey, content: bytes, signature: bytes) -> bool:
     is_hashed = not isinstance(key, ed25519.Ed25519PublicKey)
-    return verifies_digest(key, hashlib.sha256(content).digest() if is_hashed else content, signature)
+    hash_of = hashlib.sha384 if curve_name(key) == "secp384r1" else hashlib.sha256
+    return verifies_digest(key, hash_of(content).digest() if is_hashed else content, signature)
 
 
 def secp256k1_point(encoded: bytes | str) -> ec.EllipticCurvePublicKey:
@@ -85,13 +96,13 @@ def compressed(key: ec.EllipticCurvePublicKey) -> bytes:
 
 
 def thumbprint(key: ec.EllipticCurvePublicKey | rsa.RSAPublicKey) -> str:
-    """The JWK thumbprint (RFC 7638) of a P-256 or RSA key."""
+    """The JWK thumbprint (RFC 7638) of a P-256, P-384 or RSA key."""
     if isinstance(key, rsa.RSAPublicKey):
         numbers = {"e": key.public_numbers().e, "n": key.public_numbers().n}
         members = {name: base64url(value.to_bytes((value.bit_length() + 7) // 8)) for name, value in numbers.items()}
         members["kty"] = "RSA"
     else:
         numbers = {"x": key.public_numbers().x, "y": key.public_numbers().y}
-        members = {name: base64url(value.to_bytes(_FIELD_BYTES)) for name, value in numbers.items()}
-        members |= {"crv": "P-256", "kty": "EC"}
+        members = {name: base64url(value.to_bytes(key.key_size // 8)) for name, value in numbers.items()}
+        members |= {"crv": f"P-{key.key_size}", "kty": "EC"}
     return base64url(hashlib.sha256(json.dumps(members, separators=(",", ":"), sort_keys=True).encode()).digest())

@@ -8,7 +8,7 @@ from . import _public_keys, _requests
 from ._nodes import POLL_SECONDS
 from ._session import Draft, Session, about, with_id
 from ._steps import Sleep, Steps
-from .errors import NeedsApproval, Refused, TallyError, Unavailable, UsageError, refusal, wrong_signature
+from .errors import NeedsApproval, Refused, TallyError, Unavailable, refusal, wrong_signature
 from .intent import Kind, Options, RequestParams, is_large, signing_fields
 from .results import Request, Signed, decode_signed
 
@@ -62,7 +62,7 @@ def sign_message(
     path: Sequence[int] = (),
     **options: Unpack[Options],
 ) -> Steps[Signed]:
-    """Signs a message with an Ed25519 key, or its SHA-256 with an ECDSA or RSA key in an HSM.
+    """Signs a message with an Ed25519 key, or its SHA-256 (SHA-384 for P-384) with an ECDSA or RSA key in an HSM.
 
     Take `public_key` from your own configuration, not from a node.
     """
@@ -76,9 +76,9 @@ def sign_digest(
     session: Session, /, key: str, public_key: bytes | str, digest: bytes, **options: Unpack[Options]
 ) -> Steps[Signed]:
     """Signs a digest with an HSM key whose purpose is `raw`. An ECDSA signature is r and s, not DER."""
-    pinned, params = _public_keys.load(public_key), RequestParams(key, Kind.RAW_DIGEST, digest)
-    if len(digest) not in _public_keys.digest_sizes(pinned):
-        raise UsageError("a digest has 32 bytes, or also 48 or 64 for a key of the scheme rsa-3072-pkcs1")
+    pinned = _public_keys.load(public_key)
+    digest = _public_keys.digest_to_sign(pinned, digest)
+    params = RequestParams(key, Kind.RAW_DIGEST, digest)
     return sign(
         session, params, lambda signed: _public_keys.verifies_digest(pinned, digest, signed.signature), **options
     )

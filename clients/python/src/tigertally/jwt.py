@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, Literal, Unpack
@@ -16,7 +17,9 @@ from ._steps import Steps
 from .errors import UsageError, wrong_signature
 from .intent import KIND_EXACT, Action, Options, Purpose
 
-Algorithm = Literal["ES256", "RS256", "PS256"]
+Algorithm = Literal["ES256", "ES384", "RS256", "PS256"]
+
+_CURVES = {"ES256": "secp256r1", "ES384": "secp384r1"}
 
 # The claims that `JwtBody` has fields for, and `jti`, which it must not reveal.
 _REGISTERED = {"iss", "aud", "sub", "iat", "exp", "jti"}
@@ -24,6 +27,10 @@ _REGISTERED = {"iss", "aud", "sub", "iat", "exp", "jti"}
 _JTI_BYTES = 16
 # The longest signing input that nodes accept.
 _SIGNING_INPUT_MAX_BYTES = 16 * 1024
+# The longest `kid` or `typ` that nodes accept.
+_HEADER_TEXT_MAX_BYTES = 512
+# The 20 bytes of a SHA-1 digest in canonical Base64url. Microsoft's libraries add padding.
+_X5T = "[A-Za-z0-9_-]{26}[AEIMQUYcgkosw048]=?"
 
 
 @dataclass(frozen=True)
@@ -44,11 +51,18 @@ def sign_jwt(
     *,
     algorithm: Algorithm,
     lifetime: int,
+    kid: str | None = None,
+    typ: str = "JWT",
+    x5t: str | None = None,
     **options: Unpack[Options],
 ) -> Steps[Jwt]:
-    """Signs a JWT that is valid for `lifetime` seconds. Adds `exp` and `kid`, and `iat` and `jti` if they are absent."""
+    """Signs a JWT that is valid for `lifetime` seconds. Adds `exp`, and `iat` and `jti` if they are absent.
+
+    `kid`, `typ` and `x5t` go into the header. The default `kid` is the key's thumbprint (RFC 7638).
+    """
     pinned = _public_keys.load(public_key)
-    header = {"alg": algorithm, "typ": "JWT", "kid": _key_id(pinned, algorithm)}
+    thumbprint = _key_id(pinned, algorithm)
+    header = _header(algorithm, typ, thumbprint if kid is None else kid, x5t)
     if "exp" in claims:
         raise UsageError("the claims contain `exp`; give the lifetime instead")
     if type(lifetime) is not int or lifetime <= 0 or type(claims.get("iat", 0)) is not int:
@@ -57,12 +71,12 @@ def sign_jwt(
     def build(seed: Seed) -> Draft:
         payload = {"iat": seed.now_ms // 1000, "jti": base64url(seed.salt[:_JTI_BYTES]), **claims}
         payload["exp"] = payload["iat"] + lifetime
-        return jwt_draft(key, header, payload, b".".join(map(_segment, (header, payload))))
+        return jwt_draft(key, header, payload, _segment(header, ensure_ascii=False) + b"." + _segment(payload))
 
     answer = yield from session.submit(build, options)
     signing_input, signature = answer.draft.beside["jwt_signing_input"], answer.response.signature.bytes
     digest, padding = (
-        hashlib.sha256(signing_input).digest(),
+        _digest(algorithm, signing_input),
         _public_keys.PSS if algorithm == "PS256" else _public_keys.PKCS1,
     )
     with about(answer.request_id):
@@ -90,22 +104,37 @@ def jwt_draft(key: str, header: Mapping[str, str], payload: Mapping[str, Any], s
         issued_at=payload["iat"],
         expires_at=payload["exp"],
         claims=sorted(payload.keys() - _REGISTERED),
-        digest=hashlib.sha256(signing_input).digest(),
+        digest=_digest(header["alg"], signing_input),
     )
     intent = {"action": Action.SIGN, "key": key, "kind": KIND_EXACT, "purpose": Purpose.MESSAGE}
     return Draft("Sign", intent | {"content": encode_numbered(b"sign_jwt", body)}, {"jwt_signing_input": signing_input})
 
 
+def _header(algorithm: str, typ: str, kid: str, x5t: str | None) -> dict[str, str]:
+    for text in (typ, kid):
+        is_plain = isinstance(text, str) and re.fullmatch(r"[^\x00-\x1f\x7f-\x9f\ud800-\udfff]+", text)
+        if not is_plain or len(text.encode()) > _HEADER_TEXT_MAX_BYTES:
+            raise UsageError("`kid` and `typ` must have 1 to 512 bytes, with no control characters")
+    if x5t is not None and not re.fullmatch(_X5T, str(x5t)):
+        raise UsageError("`x5t` must be the certificate's SHA-1 digest in Base64url, not in hex")
+    return {"alg": algorithm, "typ": typ, "kid": kid} | ({"x5t": x5t} if x5t else {})
+
+
+def _digest(algorithm: str, signing_input: bytes) -> bytes:
+    return hashlib.new("sha384" if algorithm == "ES384" else "sha256", signing_input).digest()
+
+
 def _key_id(key: _public_keys.PublicKey, algorithm: str) -> str:
-    if isinstance(key, ec.EllipticCurvePublicKey) and key.curve.name == "secp256r1" and algorithm == "ES256":
+    if isinstance(key, ec.EllipticCurvePublicKey) and key.curve.name == _CURVES.get(algorithm):
         return _public_keys.thumbprint(key)
     if isinstance(key, rsa.RSAPublicKey) and algorithm in ("RS256", "PS256"):
         return _public_keys.thumbprint(key)
-    raise UsageError("`algorithm` must be ES256 for a P-256 key, or RS256 or PS256 for an RSA key")
+    raise UsageError("`algorithm` must be ES256 for a P-256 key, ES384 for P-384, or RS256 or PS256 for an RSA key")
 
 
-def _segment(members: Mapping[str, Any]) -> bytes:
+def _segment(members: Mapping[str, Any], ensure_ascii: bool = True) -> bytes:
     try:
-        return base64url(json.dumps(members, separators=(",", ":"), allow_nan=False).encode()).encode()
+        text = json.dumps(members, separators=(",", ":"), allow_nan=False, ensure_ascii=ensure_ascii)
+        return base64url(text.encode()).encode()
     except (TypeError, ValueError) as error:
         raise UsageError(f"the claims are not JSON: {error}") from None

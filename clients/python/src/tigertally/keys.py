@@ -18,7 +18,18 @@ Chain = Literal["evm", "bitcoin", "solana", "tron"]
 # The numbers of `KeySpecBody` and `HsmKeySpecBody` (types.proto).
 _KIND_KEY_SPEC, _KIND_HSM_KEY_SPEC = 3, 6
 _THRESHOLD_SCHEMES = {"ecdsa-secp256k1": 1, "ed25519": 2, "schnorr-secp256k1-taproot": 3}
-_HSM_SCHEMES = {"ecdsa-p256": 1, "ecdsa-secp256k1": 2, "ed25519": 3, "rsa-3072": 4, "rsa-3072-pkcs1": 5}
+_HSM_SCHEMES = {
+    "ecdsa-p256": 1,
+    "ecdsa-secp256k1": 2,
+    "ed25519": 3,
+    "rsa-3072": 4,
+    "rsa-3072-pkcs1": 5,
+    "ecdsa-p384": 6,
+    "rsa-2048": 7,
+    "rsa-2048-pkcs1": 8,
+    "rsa-4096": 9,
+    "rsa-4096-pkcs1": 10,
+}
 _PURPOSES = {"transaction": 1, "message": 2, "raw": 3, "jwt": 6}
 
 _CHAIN_PREFIXES = {"bitcoin": "bip122:", "solana": "solana:", "tron": "tron:"}
