@@ -13,7 +13,11 @@ PAGE = "docs/concepts/keys.md"
 RULES = "".join(cluster.code_blocks(PAGE, "cedar"))
 RULES += """
 @id("keys-digests")
-permit (principal in Group::"payouts", action == Action::"sign_raw", resource == Key::"keys-p256");
+permit (principal in Group::"payouts", action == Action::"sign_raw", resource)
+when { resource == Key::"keys-p256" || resource == Key::"keys-p384" || resource == Key::"keys-boot" };
+
+@id("keys-tokens")
+permit (principal in Group::"payouts", action == Action::"sign_jwt", resource == Key::"keys-es384");
 
 @id("keys-messages")
 permit (principal in Group::"payouts", action == Action::"sign_message", resource)
@@ -26,6 +30,9 @@ when { context.message.text };
 
 KEYS = {
     "keys-p256": ("ecdsa-p256", "raw"),
+    "keys-p384": ("ecdsa-p384", "raw"),
+    "keys-es384": ("ecdsa-p384", "jwt"),
+    "keys-boot": ("rsa-2048-pkcs1", "raw"),
     "keys-text": ("ecdsa-p256", "message"),
     "keys-issuer": ("ecdsa-p256", "jwt"),
     "keys-next": ("rsa-3072-pkcs1", "jwt"),
@@ -59,10 +66,14 @@ class Keys(unittest.TestCase):
             assert (created["scheme"], created["purpose"]) == (scheme, purpose), created
         (cluster.shared().directory / "keys.txt").write_bytes(b"hello")
 
-    def assert_openssl_verifies(self, key: str, hash_name: str, signature: str) -> None:
+    def assert_openssl_verifies(self, key: str, hash_name: str, signature: str, file: str = "keys.txt") -> None:
         (cluster.shared().directory / "keys.sig").write_bytes(bytes.fromhex(signature))
+        if key.endswith("384"):
+            layout = f"asn1=SEQUENCE:rs\n[rs]\nr=INTEGER:0x{signature[:96]}\ns=INTEGER:0x{signature[96:]}\n"
+            (cluster.shared().directory / "keys.asn1").write_text(layout)
+            shell("openssl asn1parse -genconf keys.asn1 -out keys.sig")
         shell(f"tally key export {key} --format pem > keys.pem")
-        self.assertIn("Verified OK", shell(f"openssl dgst -{hash_name} -verify keys.pem -signature keys.sig keys.txt"))
+        self.assertIn("Verified OK", shell(f"openssl dgst -{hash_name} -verify keys.pem -signature keys.sig {file}"))
 
     def test_lists_show_the_exact_scheme_and_purpose(self) -> None:
         listed = {key["name"]: (key["scheme"], key["purpose"]) for key in cluster.shared().tally("key list")["keys"]}
@@ -75,6 +86,7 @@ class Keys(unittest.TestCase):
 
     def test_each_scheme_signs_a_certificate_request_with_its_algorithm(self) -> None:
         algorithms = {"keys-p256": "ecdsa-with-SHA256", "keys-pss": "rsassaPss", "keys-rs256": "sha256WithRSA"}
+        algorithms |= {"keys-p384": "ecdsa-with-SHA384", "keys-boot": "(2048 bit)"}
         for key, algorithm in algorithms.items():
             names = "--san email:ops@example.com --san URI:spiffe://example.com/a"
             text = shell(f"tally key csr {key} --subject CN=a {names} | openssl req -verify -noout -text")
@@ -87,11 +99,13 @@ class Keys(unittest.TestCase):
         self.assertIn("a certificate request is binary", denial["metadata"]["detail"])
         self.assertNotIn("proofs-of-address", json.dumps(denial))
 
-    def test_pkcs1_signatures_verify_and_so_do_their_proofs_and_logs(self) -> None:
+    def test_signatures_verify_and_so_do_their_proofs_and_logs(self) -> None:
         tally = cluster.shared().tally
         signatures = [("keys-rs256", "sha256", tally("sign keys-rs256 --message keys.txt"))]
         for name in ("sha256", "sha384", "sha512"):
             signatures.append(("api", name, tally(f"sign api --raw-digest {hashlib.new(name, b'hello').hexdigest()}")))
+        for key, name in [("keys-boot", "sha512"), ("keys-p384", "sha256"), ("keys-p384", "sha384")]:
+            signatures.append((key, name, tally(f"sign {key} --raw-digest {hashlib.new(name, b'hello').hexdigest()}")))
         for key, hash_name, signed in signatures:
             self.assert_openssl_verifies(key, hash_name, signed["signature"])
         tally(f"request proof {signatures[-1][2]['request_id']} --out keys.proof --proof-wait 5m")
@@ -107,11 +121,24 @@ class Keys(unittest.TestCase):
         ]:
             self.assertEqual(cluster.shared().tally(command, ANY_FAILURE)["reason"], reason, command)
 
-    def test_the_backup_of_a_pkcs1_key_signs(self) -> None:
+    def test_the_backup_of_each_kind_of_key_signs(self) -> None:
+        for key in ("keys-rs256", "keys-boot", "keys-p384"):
+            self.assert_backup_signs(key)
+
+    def assert_backup_signs(self, key: str) -> None:
         shared = cluster.shared()
-        files = cluster.wait_for("the backup", lambda: list(shared.directory.glob("backups/node-1/*.keys-rs256.*")))
+        files = cluster.wait_for("the backup", lambda: list(shared.directory.glob(f"backups/node-1/*.{key}.*")))
         shares = " ".join(f"--recovery-share custodians/node-1/part-{number}.txt" for number in (1, 2))
         self.assertIn("signs for the recorded public key", shared.run(f"backup verify {files[0]} {shares}"))
+
+    def test_an_es384_token_verifies(self) -> None:
+        shared = cluster.shared()
+        (shared.directory / "keys.json").write_text('{"sub": "billing"}')
+        signing_input, signature = shared.tally("sign keys-es384 --jwt keys.json")["token"].rsplit(".", 1)
+        (shared.directory / "keys.input").write_text(signing_input)
+        self.assert_openssl_verifies("keys-es384", "sha384", base64.urlsafe_b64decode(signature).hex(), "keys.input")
+        jwk = shared.tally("key export keys-es384 --format jwk")
+        self.assertEqual((jwk["alg"], jwk["crv"], len(jwk["x"])), ("ES384", "P-384", 64))
 
     def test_a_jwk_set_names_each_key_by_its_thumbprint(self) -> None:
         keys = cluster.shared().tally("key export keys-issuer keys-next --format jwks")["keys"]

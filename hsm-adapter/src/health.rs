@@ -7,7 +7,8 @@ use parking_lot::Mutex;
 use std::hash::{BuildHasher as _, RandomState};
 use std::path::Path;
 use std::time::{Duration, Instant};
-use tally_ports::hsm::{BreakerState, HsmError, HsmStatus, Isolation, Latency, PinState};
+use tally_domain::ExactHsmScheme;
+use tally_ports::hsm::{BreakerState, HomeKey, HsmError, HsmStatus, Isolation, Latency, PinState};
 
 /// The interval between checks of a healthy HSM, about as often as an operator would look at it.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -25,12 +26,17 @@ const SAMPLES_MAX: usize = 256;
 /// Timeout for generating a key pair. An HSM takes a second on average to find RSA primes, and occasionally several.
 const KEY_PAIR_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// The same for RSA-4096, which takes three times as long on average, and a minute on some devices. A client waits for
+/// 90 seconds.
+const LARGE_KEY_PAIR_TIMEOUT: Duration = Duration::from_secs(80);
+
 /// An HSM operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Operation {
     Sign,
     CreateKey,
     CreateKeyPair,
+    CreateLargeKeyPair,
     Seal,
     Unseal,
     DestroyKey,
@@ -48,14 +54,17 @@ pub enum Operation {
     UnsealRows,
     CreateRecoverable,
     RestoreKey,
+    ImportKey,
+    ListKeys,
     HealthCheck,
 }
 
 impl Operation {
-    const ALL: [Self; 21] = [
+    const ALL: [Self; 24] = [
         Self::Sign,
         Self::CreateKey,
         Self::CreateKeyPair,
+        Self::CreateLargeKeyPair,
         Self::Seal,
         Self::Unseal,
         Self::DestroyKey,
@@ -73,6 +82,8 @@ impl Operation {
         Self::UnsealRows,
         Self::CreateRecoverable,
         Self::RestoreKey,
+        Self::ImportKey,
+        Self::ListKeys,
         Self::HealthCheck,
     ];
 
@@ -82,6 +93,7 @@ impl Operation {
             Self::Sign => "signing",
             Self::CreateKey => "making a key",
             Self::CreateKeyPair => "making a signing key",
+            Self::CreateLargeKeyPair => "making an RSA-4096 key",
             Self::Seal => "sealing",
             Self::Unseal => "opening",
             Self::DestroyKey => "destroying a key",
@@ -99,14 +111,27 @@ impl Operation {
             Self::UnsealRows => "opening card numbers",
             Self::CreateRecoverable => "making a key with a backup",
             Self::RestoreKey => "restoring a key",
+            Self::ImportKey => "importing a key",
+            Self::ListKeys => "listing keys",
             Self::HealthCheck => "a health check",
+        }
+    }
+
+    /// This operation, or the one with a longer timeout if the key takes long to generate.
+    pub fn generating(self, key: HomeKey) -> Self {
+        match key {
+            HomeKey::Signing(_, ExactHsmScheme::Rsa4096 | ExactHsmScheme::Rsa4096Pkcs1) => Self::CreateLargeKeyPair,
+            _ => self,
         }
     }
 
     /// Returns the operation's timeout, given the default `default_timeout`.
     pub fn timeout(self, default_timeout: Duration) -> Duration {
         match self {
-            Self::CreateKeyPair | Self::CreateRecoverable | Self::RestoreKey => default_timeout.max(KEY_PAIR_TIMEOUT),
+            Self::CreateKeyPair | Self::CreateRecoverable | Self::RestoreKey | Self::ImportKey => {
+                default_timeout.max(KEY_PAIR_TIMEOUT)
+            }
+            Self::CreateLargeKeyPair => default_timeout.max(LARGE_KEY_PAIR_TIMEOUT),
             _ => default_timeout,
         }
     }
@@ -114,7 +139,12 @@ impl Operation {
     pub fn priority(self) -> Priority {
         match self {
             Self::Sign => Priority::Sign,
-            Self::CreateKey | Self::CreateKeyPair | Self::Seal | Self::Unseal | Self::DestroyKey => Priority::Seal,
+            Self::CreateKey
+            | Self::CreateKeyPair
+            | Self::CreateLargeKeyPair
+            | Self::Seal
+            | Self::Unseal
+            | Self::DestroyKey => Priority::Seal,
             Self::CreateDataKey
             | Self::Wrap
             | Self::Unwrap
@@ -129,6 +159,8 @@ impl Operation {
             | Self::DestroyVaultKey
             | Self::CreateRecoverable
             | Self::RestoreKey
+            | Self::ImportKey
+            | Self::ListKeys
             | Self::HealthCheck => Priority::Maintenance,
         }
     }

@@ -5,6 +5,7 @@
 //! them.
 
 mod backup;
+mod import;
 mod vault;
 
 use crate::config::Config;
@@ -28,8 +29,8 @@ use tally_domain::dsse::VerifyingKey;
 use tally_domain::{ExactHsmScheme, HsmPublicKey, SecretBytes};
 use tally_ports::Pending;
 use tally_ports::hsm::{
-    DataKey, GeneratedKek, Hsm, HsmError, HsmStatus, Isolation, KekId, KeyCheckValue, ObjectId, PinState, SealParams,
-    SealingKeyId,
+    DataKey, GeneratedKek, HomeKey, Hsm, HsmError, HsmStatus, Isolation, KekId, KeyCheckValue, ObjectId, PinState,
+    SealParams, SealingKeyId,
 };
 
 /// Timeout for loading a module, logging in and inspecting the HSM. A network HSM takes seconds, so anything slower is
@@ -180,7 +181,8 @@ impl Hsm for Pkcs11Hsm {
     }
 
     fn create_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Pending<Result<HsmPublicKey, HsmError>> {
-        self.submit(Operation::CreateKeyPair, move |worker, _| worker.ensure_signing_key(id, scheme))
+        let operation = Operation::CreateKeyPair.generating(HomeKey::Signing(id, scheme));
+        self.submit(operation, move |worker, _| worker.ensure_signing_key(id, scheme))
     }
 
     fn destroy_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Pending<Result<(), HsmError>> {

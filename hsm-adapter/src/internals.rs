@@ -10,6 +10,7 @@ pub use crate::module::{Module, Pkcs11Token};
 pub use crate::pairing::{LocalPartner, PAIRING, PAIRING_TIMEOUT, Partner};
 pub use crate::profile::{GcmIv, SelfTest, UnwrapValueLen};
 pub use crate::raw_mechanism::standard_kwp;
+pub use crate::schemes::supports_rsa;
 pub use crate::templates::Templates;
 pub use crate::worker_session::seal::IN_HSM_MAX_BYTES;
 

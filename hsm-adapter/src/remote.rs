@@ -3,6 +3,7 @@
 
 mod backup;
 mod child;
+mod import;
 mod link;
 mod partner;
 mod supervisor;
@@ -23,7 +24,7 @@ use tally_domain::dsse::VerifyingKey;
 use tally_domain::{ExactHsmScheme, HsmPublicKey, SecretBytes};
 use tally_ports::Pending;
 use tally_ports::hsm::{
-    DataKey, GeneratedKek, Hsm, HsmError, HsmStatus, KekId, KeyCheckValue, ObjectId, SealParams, SealingKeyId,
+    DataKey, GeneratedKek, HomeKey, Hsm, HsmError, HsmStatus, KekId, KeyCheckValue, ObjectId, SealParams, SealingKeyId,
 };
 
 pub use child::hsmd_path;
@@ -162,7 +163,8 @@ impl Hsm for RemoteHsm {
     }
 
     fn create_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Pending<Result<HsmPublicKey, HsmError>> {
-        self.call(Operation::CreateKeyPair, &Request::CreateSigningKey { id: id.0, scheme: scheme.number() })
+        let operation = Operation::CreateKeyPair.generating(HomeKey::Signing(id, scheme));
+        self.call(operation, &Request::CreateSigningKey { id: id.0, scheme: scheme.number() })
     }
 
     fn destroy_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Pending<Result<(), HsmError>> {

@@ -4,8 +4,10 @@ use crate::fault::{Fault, FaultClass};
 use crate::keys::signing_keys;
 use crate::module::Pkcs11Token;
 use crate::templates::Templates;
+use cryptoki::context::Pkcs11;
 use cryptoki::mechanism::MechanismType;
 use cryptoki::session::Session;
+use cryptoki::slot::Slot;
 use tally_domain::ExactHsmScheme;
 use tally_domain::algorithm::{Algorithm, Curve, Padding, RsaSize};
 
@@ -28,8 +30,7 @@ pub fn probe(token: &Pkcs11Token, session: &Session, templates: Templates) -> Re
             Algorithm::Ecdsa(Curve::P256) => p256,
             Algorithm::Ecdsa(_) => ecdsa && supports(scheme)?,
             Algorithm::Ed25519 => supports(scheme)?,
-            Algorithm::Rsa(size, Padding::Pss) => supports_rsa(token, &mechanisms, size, MechanismType::RSA_PKCS_PSS)?,
-            Algorithm::Rsa(size, Padding::Pkcs1) => supports_rsa(token, &mechanisms, size, MechanismType::RSA_PKCS)?,
+            Algorithm::Rsa(size, padding) => supports_rsa(&token.module.context, token.slot(), size, padding)?,
         };
         if is_offered {
             schemes.push(scheme);
@@ -40,18 +41,18 @@ pub fn probe(token: &Pkcs11Token, session: &Session, templates: Templates) -> Re
 
 /// Whether the HSM supports RSA keys with this size and padding, according to its mechanism information. Generating a
 /// trial pair would take a second.
-fn supports_rsa(
-    token: &Pkcs11Token,
-    mechanisms: &[MechanismType],
-    size: RsaSize,
-    padding: MechanismType,
-) -> Result<bool, Fault> {
+pub fn supports_rsa(context: &Pkcs11, slot: Slot, size: RsaSize, padding: Padding) -> Result<bool, Fault> {
+    let mechanisms = context.get_mechanism_list(slot)?;
+    let padding = match padding {
+        Padding::Pss => MechanismType::RSA_PKCS_PSS,
+        Padding::Pkcs1 => MechanismType::RSA_PKCS,
+    };
     for mechanism in [MechanismType::RSA_PKCS_KEY_PAIR_GEN, padding] {
         if !mechanisms.contains(&mechanism) {
             return Ok(false);
         }
-        let info = token.module.context.get_mechanism_info(token.slot(), mechanism)?;
-        if u64::try_from(info.max_key_size()).unwrap_or(0) < size.bits() {
+        let info = context.get_mechanism_info(slot, mechanism)?;
+        if !(info.min_key_size()..=info.max_key_size()).contains(&(8 * size.bytes())) {
             return Ok(false);
         }
     }

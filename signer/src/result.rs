@@ -121,7 +121,7 @@ pub struct JobResult {
 /// A signature on the wire.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct WireSignature {
-    /// 64 bytes, or 384 for RSA.
+    /// 64 bytes, or more for P-384 and RSA.
     #[prost(bytes = "vec", tag = "1")]
     pub bytes: Vec<u8>,
     /// ECDSA only.

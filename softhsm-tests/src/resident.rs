@@ -4,22 +4,26 @@ use crate::kind::{Kind, TestHsm};
 use crate::process::wait;
 use aws_lc_rs::digest::{SHA384, SHA512, digest};
 use aws_lc_rs::signature::{
-    ECDSA_P256_SHA256_FIXED, ED25519, RSA_PKCS1_2048_8192_SHA256, RSA_PKCS1_2048_8192_SHA384,
+    ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, ED25519, RSA_PKCS1_2048_8192_SHA256, RSA_PKCS1_2048_8192_SHA384,
     RSA_PKCS1_2048_8192_SHA512, RSA_PSS_2048_8192_SHA256, RsaPublicKeyComponents, UnparsedPublicKey,
 };
 use cryptoki::mechanism::{Mechanism, MechanismType};
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
 use cryptoki::session::Session;
 use std::path::Path;
-use tally_domain::algorithm::Algorithm;
+use tally_domain::algorithm::{Algorithm, RsaSize};
 use tally_domain::spki::Parts;
 use tally_domain::{Digest, ExactHsmScheme, HsmPublicKey};
 use tally_hsm_adapter::Pkcs11Hsm;
 use tally_ports::hsm::{BreakerState, Hsm, HsmError, ObjectId};
 
-/// The schemes that the module offers, each with an ID that is the same for every module.
+/// The schemes that the module offers, each with an ID that is the same for every module. RSA-4096 takes long to
+/// generate, so only the test of backups has it.
 fn supported_schemes<K: Kind>() -> impl Iterator<Item = (u8, ExactHsmScheme)> {
-    (1..).zip(ExactHsmScheme::ALL.iter().copied()).filter(|(_, scheme)| K::SCHEMES.contains(scheme))
+    (1..)
+        .zip(ExactHsmScheme::ALL.iter().copied())
+        .filter(|(_, scheme)| K::SCHEMES.contains(scheme))
+        .filter(|(_, scheme)| !matches!(scheme.algorithm(), Algorithm::Rsa(RsaSize::Bits4096, _)))
 }
 
 fn id(n: u8) -> ObjectId {
@@ -36,6 +40,7 @@ fn private_key(session: &Session, n: u8) -> ObjectHandle {
 fn to_sign(scheme: ExactHsmScheme, message: &[u8]) -> Vec<u8> {
     match scheme {
         ExactHsmScheme::Ed25519 => message.to_vec(),
+        ExactHsmScheme::EcdsaP384 => digest(&SHA384, message).as_ref().to_vec(),
         _ => Digest::of(message).0.to_vec(),
     }
 }
@@ -47,6 +52,9 @@ fn verifies_independently(key: &HsmPublicKey, scheme: ExactHsmScheme, message: &
             let point = [&[4], &x[..], &y].concat();
             UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, point).verify(message, signature).is_ok()
         }
+        (ExactHsmScheme::EcdsaP384, _) => {
+            UnparsedPublicKey::new(&ECDSA_P384_SHA384_FIXED, key.to_spki()).verify(message, signature).is_ok()
+        }
         (_, Parts::Point { .. }) => {
             let key = secp256k1::PublicKey::from_slice(&key.secp256k1_compressed().unwrap()).unwrap();
             let digest = secp256k1::Message::from_digest(Digest::of(message).0);
@@ -54,7 +62,7 @@ fn verifies_independently(key: &HsmPublicKey, scheme: ExactHsmScheme, message: &
             secp256k1::SECP256K1.verify_ecdsa(digest, &signature, &key).is_ok()
         }
         (_, Parts::Ed25519(key)) => UnparsedPublicKey::new(&ED25519, key).verify(message, signature).is_ok(),
-        (ExactHsmScheme::Rsa3072Pkcs1, Parts::Rsa { n, e }) => {
+        (ExactHsmScheme::Rsa2048Pkcs1 | ExactHsmScheme::Rsa3072Pkcs1, Parts::Rsa { n, e }) => {
             RsaPublicKeyComponents { n, e }.verify(&RSA_PKCS1_2048_8192_SHA256, message, signature).is_ok()
         }
         (_, Parts::Rsa { n, e }) => {
@@ -114,6 +122,9 @@ pub fn retried_creation_returns_the_same_key_and_rejects_another_scheme<K: Kind>
         let refused = wait(hsm.create_signing_key(id(1), ExactHsmScheme::EcdsaSecp256k1));
         assert!(matches!(refused, Err(HsmError::Configuration { .. })), "{refused:?}");
     }
+    // The same holds for the sizes of RSA.
+    let refused = wait(hsm.create_signing_key(id(7), ExactHsmScheme::Rsa3072));
+    assert!(matches!(refused, Err(HsmError::Configuration { .. })), "{refused:?}");
     hsm.shutdown();
     let hsm = Pkcs11Hsm::connect(token.config()).unwrap();
     for ((n, scheme), key) in supported_schemes::<K>().zip(keys) {
@@ -165,11 +176,13 @@ pub fn s_4_4_signing_keys_are_single_purpose_and_not_extractable<K: Kind>(dir: &
     for (n, scheme) in supported_schemes::<K>() {
         wait(hsm.create_signing_key(id(n), scheme)).unwrap();
         let (key_type, mechanism, value) = match scheme {
-            ExactHsmScheme::EcdsaP256 | ExactHsmScheme::EcdsaSecp256k1 => {
+            ExactHsmScheme::EcdsaP256 | ExactHsmScheme::EcdsaP384 | ExactHsmScheme::EcdsaSecp256k1 => {
                 (KeyType::EC, MechanismType::ECDSA, AttributeType::Value)
             }
             ExactHsmScheme::Ed25519 => (KeyType::EC_EDWARDS, MechanismType::EDDSA, AttributeType::Value),
-            ExactHsmScheme::Rsa3072 => (KeyType::RSA, MechanismType::RSA_PKCS_PSS, AttributeType::PrivateExponent),
+            ExactHsmScheme::Rsa2048 | ExactHsmScheme::Rsa3072 => {
+                (KeyType::RSA, MechanismType::RSA_PKCS_PSS, AttributeType::PrivateExponent)
+            }
             _ => (KeyType::RSA, MechanismType::RSA_PKCS, AttributeType::PrivateExponent),
         };
         let key = private_key(&session, n);

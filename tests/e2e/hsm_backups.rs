@@ -16,7 +16,7 @@ use crate::kek_lifecycle::{crash_at, wait_destroyed};
 use crate::standby::{add_standby, connect_to_standby, index_keys};
 use tally_client::{BackupItem, BackupsInfo, Client, RequestParams};
 use tally_domain::token::{CardToken, Reuse};
-use tally_domain::{Digest, HsmScheme, KekChange, KekNumber, PublicKey, Purpose, Reason, SecretBytes};
+use tally_domain::{HsmPublicKey, HsmScheme, KekChange, KekNumber, Purpose, Reason, SecretBytes};
 use tally_node::timings::Task;
 use tally_ports::hsm::VaultHsm as _;
 use tally_tokenization::spec::{Mode, Reversibility};
@@ -33,7 +33,7 @@ struct ClientData {
     canaries: Vec<CardToken>,
     /// Blobs wrapped by versions 1, 2 and 3 of `vault`.
     blobs: Vec<Vec<u8>>,
-    signing: Vec<(String, PublicKey)>,
+    signing: Vec<(String, HsmPublicKey)>,
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -122,7 +122,12 @@ async fn fill(cluster: &Cluster, data: &mut ClientData) {
     for scheme in [HsmScheme::EcdsaP256, HsmScheme::EcdsaSecp256k1, HsmScheme::Rsa3072, HsmScheme::Ed25519] {
         let name = scheme.to_string();
         let public = create_hsm(&client, &name, &in_hsm_of(0, scheme, Purpose::Message)).await.unwrap();
-        data.signing.extend((scheme != HsmScheme::Ed25519).then_some((name, public)));
+        data.signing.extend((scheme != HsmScheme::Ed25519).then_some((name, public.into())));
+    }
+    for scheme in ["ecdsa-p384", "rsa-2048-pkcs1"] {
+        cluster.run_json(0, &format!("tally key create {scheme} --backing hsm --home node-1 --scheme {scheme}"));
+        let backing = client.exact_key(&key(scheme)).await.unwrap().key.backing;
+        data.signing.push((scheme.into(), backing.hsm_public_key().unwrap().clone()));
     }
     wait_for_backup_state(cluster, "ed25519", "cannot-leave", "successor").await;
     assert_eq!(cluster.backup_files(0, "cards.gone.").len(), 1);
@@ -191,7 +196,7 @@ async fn assert_all_restored(client: &Client, data: &ClientData) {
     vault::rewrap(client, "vault", &data.blobs[2], None).await.unwrap();
     for (name, public) in &data.signing {
         let signed = sign(client, RequestParams::sign_message(key(name), b"again".to_vec())).await.unwrap();
-        public.verify(&Digest::of(b"again").0, &signed.signature).unwrap();
+        public.verify_message(b"again", &signed.signature).unwrap();
     }
 }
 

@@ -82,7 +82,7 @@ async fn start_cluster(cluster: Cluster) -> Cluster {
 
 async fn request(client: &Client, name: &str, coins: u32, payees: Vec<ScriptBuf>) -> (Psbt, SignedIntent) {
     let info = client.key(&key(name)).await.unwrap();
-    let wallet = tally_cli_support::public_key::wallet(&info, &DerivationPath::default()).unwrap();
+    let wallet = tally_cli_support::public_key::wallet(&info.into(), &DerivationPath::default()).unwrap();
     let psbt = psbts::spend(&wallet, coins, payees);
     let intent = client.sign_intent(RequestParams::sign_psbt(key(name), Network::Bitcoin, psbt.serialize())).unwrap();
     (psbt, intent)

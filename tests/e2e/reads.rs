@@ -84,8 +84,8 @@ async fn only_auditors_read_logs_and_tenants_read_only_their_own_requests() {
     let mut signing = SigningServiceClient::new(raw::as_client(&cluster, 0).await);
     let list = |tenant: &str, token: &str| v1::ListRequestsRequest {
         tenant: tenant.into(),
-        page_size: 0,
         page_token: token.into(),
+        ..Default::default()
     };
     assert_eq!(reason_and_code(signing.list_requests(list("other", "")).await), denied);
     assert_eq!(reason_and_code(signing.list_requests(list(TENANT, "x")).await).1, Reason::Malformed);

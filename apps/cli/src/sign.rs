@@ -151,9 +151,9 @@ async fn content_notes(client: &Client, intent: &Intent, signed: &Signed) -> any
     }
     // The PSBT is signed by now, so a failure to fetch the key must not hide it.
     if kind == PayloadKind::Wallet(WalletFormat::Psbt)
-        && let Ok(key) = client.key(&intent.key).await
+        && let Ok(details) = client.exact_key(&intent.key).await
     {
-        notes.extend(tally_cli_support::wallet::psbt_hints(&key, intent));
+        notes.extend(tally_cli_support::wallet::psbt_hints(&details.key, intent));
     }
     Ok(notes)
 }

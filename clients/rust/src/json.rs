@@ -8,12 +8,13 @@ mod tests;
 
 use crate::activity::Report;
 use crate::backups::{BackupItem, BackupsInfo, OldBackup};
+use crate::exact_key::{ExactBacking, ExactKeyInfo};
 use crate::key_retirement::RetirementAtNode;
 use crate::response::{
     ApprovalInfo, BanInfo, BucketInfo, CertificateInfo, DecisionInfo, DomainInfo, DomainKeyInfo, EvaluationInfo,
-    FollowerInfo, FreezeInfo, HsmInfo, InterruptedCheckInfo, KekInfo, KekVersionInfo, KeyBacking, KeyInfo, KeyUse,
-    LimitChargeInfo, LimitInfo, ListedSignature, LoggedApproval, NodeInfo, OutcomeInfo, PathInfo, PeerInfo,
-    PendingInfo, PolicyInfo, ProposalInfo, QuorumInfo, ReplayedChange, SinkInfo, TokenInfo, Unfrozen,
+    FollowerInfo, FreezeInfo, HsmInfo, InterruptedCheckInfo, KekInfo, KekVersionInfo, KeyInfo, KeyUse, LimitChargeInfo,
+    LimitInfo, ListedSignature, LoggedApproval, NodeInfo, OutcomeInfo, PathInfo, PeerInfo, PendingInfo, PolicyInfo,
+    ProposalInfo, QuorumInfo, ReplayedChange, SinkInfo, TokenInfo, Unfrozen,
 };
 use serde::ser::{SerializeMap as _, SerializeStruct as _};
 use serde::{Serialize, Serializer};
@@ -133,6 +134,12 @@ serialize_as! {
 
 impl Serialize for KeyInfo {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        ExactKeyInfo::from(self.clone()).serialize(serializer)
+    }
+}
+
+impl Serialize for ExactKeyInfo {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut object = serializer.serialize_map(None)?;
         object.serialize_entry("name", &self.name)?;
         object.serialize_entry("backing", self.backing.kind().as_str())?;
@@ -145,7 +152,7 @@ impl Serialize for KeyInfo {
         object.serialize_entry("not_backed_up_at", &self.not_backed_up_at)?;
         object.serialize_entry("network", &self.network)?;
         match &self.backing {
-            KeyBacking::Threshold { threshold, epoch, participants, xpub, chain_code, .. } => {
+            ExactBacking::Threshold { threshold, epoch, participants, xpub, chain_code, .. } => {
                 object.serialize_entry("chain_code", &chain_code.map(|code| hex::encode(code.0)))?;
                 object.serialize_entry("t", &threshold.t())?;
                 object.serialize_entry("n", &threshold.n())?;
@@ -153,13 +160,13 @@ impl Serialize for KeyInfo {
                 object.serialize_entry("xpub", xpub)?;
                 object.serialize_entry("participants", participants)?;
             }
-            KeyBacking::Kek { home, check_value } => {
+            ExactBacking::Kek { home, check_value } => {
                 object.serialize_entry("home", home)?;
                 object.serialize_entry("check_value", check_value)?;
             }
-            KeyBacking::Hsm { public_key, home } => {
+            ExactBacking::Hsm { public_key, home } => {
                 object.serialize_entry("home", home)?;
-                object.serialize_entry("pem", &public_key.to_pem())?;
+                object.serialize_entry("pem", &public_key.as_ref().map(|key| key.to_pem()))?;
             }
         }
         object.end()

@@ -135,8 +135,8 @@ impl RequestParams {
         Self::new(Action::Sign, key, ContentKind::RawDigest, Purpose::Raw, digest.to_vec())
     }
 
-    /// A request to sign a raw digest with an HSM key whose purpose is raw. The digest has 32 bytes. A key of scheme
-    /// `rsa-3072-pkcs1` also signs 48 bytes as SHA-384, and 64 bytes as SHA-512.
+    /// A request to sign a raw digest with an HSM key whose purpose is raw. The digest has 32 bytes. A P-384 key also
+    /// signs 48 bytes. A PKCS#1 v1.5 key also signs 48 bytes as SHA-384, and 64 bytes as SHA-512.
     pub fn sign_digest(key: KeyName, digest: &[u8]) -> Self {
         Self::new(Action::Sign, key, ContentKind::RawDigest, Purpose::Raw, digest.to_vec())
     }
@@ -157,7 +157,7 @@ impl RequestParams {
         Self::new(Action::CreateHsmKey, key, ContentKind::HsmKeySpec, spec.purpose, spec.to_bytes())
     }
 
-    /// Like [`Self::create_hsm_key`], but also for the scheme `rsa-3072-pkcs1` and the purpose `jwt`.
+    /// Like [`Self::create_hsm_key`], for every scheme and purpose. Send it with [`crate::Client::create_exact_key`].
     pub fn create_exact_hsm_key(key: KeyName, spec: &ExactHsmKeySpec) -> Self {
         Self::new(Action::CreateHsmKey, key, ContentKind::HsmKeySpec, spec.purpose.category(), spec.to_bytes())
     }

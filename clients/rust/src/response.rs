@@ -55,15 +55,15 @@ use tally_proto::v1;
 pub(crate) struct BadField(pub(crate) &'static str);
 
 /// The scheme of every KEK.
-const KEK_SCHEME: &str = "aes-256";
+pub(crate) const KEK_SCHEME: &str = "aes-256";
 
-/// A key, as one node describes it.
+/// A key, as one node describes it. [`crate::ExactKeyInfo`] is the form that holds every scheme.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct KeyInfo {
+pub struct KeyInfo<B = KeyBacking> {
     /// Its name.
     pub name: KeyName,
     /// Where the key is stored.
-    pub backing: KeyBacking,
+    pub backing: B,
     /// The only kind of operation that the key may be used for.
     pub purpose: Purpose,
     /// `pending`, `active`, `frozen`, `retired`, `destroying` or `destroyed`. Later versions may add states.
@@ -114,13 +114,15 @@ pub enum KeyBacking {
     },
 }
 
-impl KeyInfo {
+impl<B> KeyInfo<B> {
     /// Returns the network that the key is bound to, if that is `main` or one of its test networks. Otherwise returns
     /// `main`.
     pub fn network_of(&self, main: Network) -> Network {
         self.network.as_deref().and_then(Network::of_chain).filter(|bound| bound.main() == main).unwrap_or(main)
     }
+}
 
+impl KeyInfo {
     /// BIP-32 extended public key; threshold keys over secp256k1 only.
     pub fn xpub(&self) -> Option<&str> {
         match &self.backing {
@@ -162,9 +164,9 @@ impl KeyBacking {
 
 /// A new key and the rule that permitted it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CreatedKey {
+pub struct CreatedKey<B = KeyBacking> {
     /// The key.
-    pub key: KeyInfo,
+    pub key: KeyInfo<B>,
     /// The rule.
     pub rule: String,
 }
@@ -180,7 +182,11 @@ pub struct Child {
 
 pub(crate) fn key(k: Option<v1::Key>) -> Result<KeyInfo, BadField> {
     let k = k.ok_or(BadField("key"))?;
-    let backing = match Backing::parse(&k.backing).map_err(|_| BadField("key.backing"))? {
+    key_with(backing(&k)?, k)
+}
+
+pub(crate) fn backing(k: &v1::Key) -> Result<KeyBacking, BadField> {
+    Ok(match Backing::parse(&k.backing).map_err(|_| BadField("key.backing"))? {
         Backing::Threshold => {
             let participants = k.participants.iter().map(|p| NodeName::parse(p)).collect::<Result<_, _>>();
             KeyBacking::Threshold {
@@ -188,7 +194,7 @@ pub(crate) fn key(k: Option<v1::Key>) -> Result<KeyInfo, BadField> {
                 threshold: Threshold::new(k.t, k.n).map_err(|_| BadField("key.t"))?,
                 epoch: Epoch(k.epoch),
                 participants: participants.map_err(|_| BadField("key.participants"))?,
-                xpub: non_empty(k.xpub),
+                xpub: non_empty(k.xpub.clone()),
                 chain_code: Digest::from_slice(&k.chain_code),
             }
         }
@@ -197,7 +203,7 @@ pub(crate) fn key(k: Option<v1::Key>) -> Result<KeyInfo, BadField> {
                 return Err(BadField("key.scheme"));
             }
             let home = NodeName::parse(&k.home).map_err(|_| BadField("key.home"))?;
-            KeyBacking::Kek { check_value: k.check_value, home }
+            KeyBacking::Kek { check_value: k.check_value.clone(), home }
         }
         Backing::Hsm => {
             let public_key = PublicKey::from_spki(&k.public_key).map_err(|_| BadField("key.public_key"))?;
@@ -207,7 +213,10 @@ pub(crate) fn key(k: Option<v1::Key>) -> Result<KeyInfo, BadField> {
             let home = NodeName::parse(&k.home).map_err(|_| BadField("key.home"))?;
             KeyBacking::Hsm { public_key, home }
         }
-    };
+    })
+}
+
+pub(crate) fn key_with<B>(backing: B, k: v1::Key) -> Result<KeyInfo<B>, BadField> {
     Ok(KeyInfo {
         name: KeyName::parse(&k.name).map_err(|_| BadField("key.name"))?,
         backing,

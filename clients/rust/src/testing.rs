@@ -23,7 +23,7 @@ type Reader = fn(&[u8]) -> DecodedResponse;
 /// The decoders of node responses, by name.
 pub const DECODERS: [(&str, Reader); 24] = [
     ("signed", |b| decode(b, response::signed)),
-    ("key", |b| decode(b, |k: v1::Key| response::key(Some(k)))),
+    ("key", |b| decode(b, |k: v1::Key| crate::exact_key::key(Some(k.clone())).and(response::key(Some(k))))),
     ("request", |b| decode(b, |r: v1::Request| response::request(Some(r)))),
     ("page", |b| decode(b, response::page)),
     ("pending", |b| decode(b, |p: v1::PendingRequest| response::pending(Some(p)))),

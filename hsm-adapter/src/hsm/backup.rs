@@ -13,7 +13,7 @@ use tally_ports::hsm::{BackupHsm, HomeKey, HsmError, InstalledKey, RecoverableKe
 impl BackupHsm for Pkcs11Hsm {
     fn create_recoverable(&self, key: HomeKey, modulus: Vec<u8>) -> Pending<Result<RecoverableKey, HsmError>> {
         let saved_backup = RefCell::default();
-        self.submit(Operation::CreateRecoverable, move |worker, _| {
+        self.submit(Operation::CreateRecoverable.generating(key), move |worker, _| {
             worker.create_recoverable(key, &modulus, &saved_backup)
         })
     }

@@ -22,17 +22,18 @@ const PKCS1_LABEL: &str = "tally-signing-pkcs1";
 /// `CKA_ID` of a key pair that is generated only to probe the HSM.
 const TRIAL_ID: ObjectId = ObjectId(*b"tally-trial-pair");
 
-/// Curves as DER object identifiers: 1.2.840.10045.3.1.7, 1.3.132.0.10, 1.3.101.112.
+/// Curves as DER object identifiers: 1.2.840.10045.3.1.7, 1.3.132.0.34, 1.3.132.0.10, 1.3.101.112.
 const P256_PARAMS: [u8; 10] = [0x06, 0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07];
+const P384_PARAMS: [u8; 7] = [0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x22];
 const SECP256K1_PARAMS: [u8; 7] = [0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x0a];
 const ED25519_PARAMS: [u8; 5] = [0x06, 0x03, 0x2b, 0x65, 0x70];
 
 /// 65537.
-const RSA_EXPONENT: [u8; 3] = [1, 0, 1];
+pub(super) const RSA_EXPONENT: [u8; 3] = [1, 0, 1];
 
-/// DER headers of octet strings of 65 and 32 bytes. Some HSMs put one before a point, as PKCS#11 specifies for
+/// DER headers of octet strings of 97, 65 and 32 bytes. Some HSMs put one before a point, as PKCS#11 specifies for
 /// Weierstrass curves, and some do not.
-const POINT_HEADERS: [[u8; 2]; 2] = [[0x04, 0x41], [0x04, 0x20]];
+const POINT_HEADERS: [[u8; 2]; 3] = [[0x04, 0x61], [0x04, 0x41], [0x04, 0x20]];
 
 /// The label, type, mechanism and usage of a private key.
 pub fn private_key_spec(scheme: ExactHsmScheme) -> (&'static str, KeyType, MechanismType, Vec<Attribute>) {
@@ -53,8 +54,8 @@ fn label(scheme: ExactHsmScheme) -> &'static str {
     }
 }
 
-/// Identifies one of our signing keys by its label, ID and type. Both ECDSA curves count as P-256 here, because their
-/// private keys have the same template.
+/// Identifies one of our signing keys by its label, ID and type. All ECDSA curves count as P-256 here, and all RSA
+/// sizes as 3072 bits, because their private keys have the same template.
 pub fn recognize(attributes: &[Attribute]) -> Option<Key> {
     let has_label = |label: &str| attributes.contains(&Attribute::Label(label.into()));
     let id = attributes.iter().find_map(|a| if let Attribute::Id(id) = a { Some(id.as_slice()) } else { None })?;
@@ -146,6 +147,7 @@ fn key_params(scheme: ExactHsmScheme) -> (Mechanism<'static>, Vec<Attribute>) {
 fn curve_params(curve: Curve) -> &'static [u8] {
     match curve {
         Curve::P256 => &P256_PARAMS,
+        Curve::P384 => &P384_PARAMS,
         Curve::Secp256k1 => &SECP256K1_PARAMS,
     }
 }

@@ -13,7 +13,7 @@ use tally_ports::hsm::{BackupHsm, HomeKey, HsmError, InstalledKey, RecoverableKe
 impl BackupHsm for RemoteHsm {
     fn create_recoverable(&self, key: HomeKey, modulus: Vec<u8>) -> Pending<Result<RecoverableKey, HsmError>> {
         self.call(
-            Operation::CreateRecoverable,
+            Operation::CreateRecoverable.generating(key),
             &Request::CreateRecoverable { key: key.into(), modulus: Bytes(&modulus) },
         )
     }

@@ -89,6 +89,8 @@ fn healthy_hsm_passes_with_its_keys_untouched_and_a_usable_capability_file() {
         ("Ed25519", Verdict::Ok, "16 signatures verify"),
         ("RSA-PSS 3072", Verdict::Ok, "16 signatures verify"),
         ("RSA PKCS#1 3072", Verdict::Ok, "16 signatures verify"),
+        ("ECDSA P-384", Verdict::Ok, "16 signatures verify"),
+        ("RSA sizes", Verdict::Ok, "cover rsa-"),
         ("EXTRACTABLE", Verdict::Ok, ""),
         ("MODIFIABLE", Verdict::Ok, ""),
         ("mechanism kept", Verdict::Ok, ""),

@@ -54,7 +54,9 @@ fn every_operation_passes_through_the_pipe_and_back() {
     wait(hsm.destroy_sealing_key(KEY)).unwrap();
     assert!(matches!(wait(hsm.seal(KEY, vec![], secret(b"x"))), Err(HsmError::KeyNotFound { .. })));
 
-    for (n, &scheme) in (1..).zip(ExactHsmScheme::ALL) {
+    // An RSA-4096 key takes long to generate. The end-to-end test `hsm_schemes` sends one through the pipe.
+    let schemes = ExactHsmScheme::ALL.iter().filter(|scheme| !scheme.as_str().starts_with("rsa-4096"));
+    for (n, &scheme) in (1..).zip(schemes) {
         let public = wait(hsm.create_signing_key(ObjectId([n; 16]), scheme)).unwrap();
         let to_sign = Digest::of(b"message").0.to_vec();
         let signature = wait(hsm.sign(ObjectId([n; 16]), scheme, to_sign.clone())).unwrap();

@@ -313,7 +313,7 @@ pub enum EventBody {
 pub struct LoggedSignature {
     /// Which child of the key signed.
     pub path: DerivationPath,
-    /// ECDSA: r and s, 64 bytes, low s, no recovery id. Ed25519: 64 bytes. RSA: PSS, 384 bytes.
+    /// ECDSA: r and s, low s, no recovery id. Ed25519: 64 bytes. RSA: as long as the modulus.
     pub signature: Vec<u8>,
     /// Public key of the child: secp256k1 33 bytes compressed, Ed25519 32 bytes. For an HSM key of any scheme, it is
     /// the SubjectPublicKeyInfo, which is longer than either.

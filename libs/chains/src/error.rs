@@ -10,7 +10,7 @@ use crate::tron::BadTron;
 use crate::typed_data::{BadTypedData, DISPLAY_MAX_BYTES};
 use tally_domain::facts::BATCH_PAYMENTS_MAX;
 use tally_domain::intent::BadIntent;
-use tally_domain::{Coded, DerivationPath, ExactNetwork, HsmScheme, Reason, Scheme, Text, coded};
+use tally_domain::{Coded, DerivationPath, ExactHsmScheme, ExactNetwork, Reason, Scheme, Text, coded};
 
 /// The reason that content cannot be signed, or that a signature cannot be inserted into it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
@@ -100,7 +100,7 @@ pub enum ChainError {
     #[error("an HSM key of scheme `{scheme}` cannot sign for an EVM chain; use one of scheme `ecdsa-secp256k1`")]
     HsmKeyScheme {
         /// The key's scheme.
-        scheme: HsmScheme,
+        scheme: ExactHsmScheme,
     },
     /// A large file for an Ed25519 key.
     #[error("an Ed25519 key signs files of up to 64 KiB; use an ECDSA or RSA key, which signs their hash")]
@@ -124,8 +124,11 @@ pub enum ChainError {
     #[error("a raw digest must be 32 bytes long and not all zeros")]
     RawDigest,
     /// Not the length of SHA-256, SHA-384 or SHA-512, or all bytes zero.
-    #[error("a raw digest for an `rsa-3072-pkcs1` key must be 32, 48 or 64 bytes long and not all zeros")]
+    #[error("a raw digest for a PKCS#1 v1.5 key must be 32, 48 or 64 bytes long and not all zeros")]
     Pkcs1Digest,
+    /// Not the length of SHA-256 or SHA-384, or all bytes zero.
+    #[error("a raw digest for an `ecdsa-p384` key must be 32 or 48 bytes long and not all zeros")]
+    P384Digest,
     /// The content is not a canonically encoded list of raw digests.
     #[error("the content is not a valid RawDigestList: {0}")]
     RawList(BadIntent),
@@ -295,6 +298,7 @@ impl ChainError {
             Self::RawNeedsHsm | Self::JwtNeedsHsm => Reason::KeyPurpose,
             Self::RawDigest
             | Self::Pkcs1Digest
+            | Self::P384Digest
             | Self::RawOutput
             | Self::HsmPath
             | Self::ListNeedsEdition

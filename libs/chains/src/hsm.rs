@@ -1,5 +1,5 @@
 //! Decodes content for HSM keys: an unframed message (JWS and COSE have their own framing), a bank payment file, a raw
-//! digest, or EVM content, which is treated exactly as for a threshold key. ECDSA and RSA sign the SHA-256 of a
+//! digest, or EVM content, which is treated exactly as for a threshold key. ECDSA and RSA sign the hash of a
 //! message, which is computed here and not in the HSM.
 
 use crate::{ChainError, Decoded, ToSign, evm, iso20022, raw, solana, tron, typed_data};
@@ -57,17 +57,20 @@ fn read(
             crate::message::decode(edition, Scheme::EcdsaSecp256k1, content)
         }
         (PayloadKind::EvmTransaction | PayloadKind::TypedData | PayloadKind::PersonalMessage, _) => {
-            Err(ChainError::HsmKeyScheme { scheme: scheme.category() })
+            Err(ChainError::HsmKeyScheme { scheme })
         }
         (PayloadKind::Message, _) => message(edition, scheme, content),
         (PayloadKind::Iso20022, Algorithm::Ed25519) => iso20022::decode(edition, Scheme::Ed25519, content),
-        // These schemes sign the SHA-256 of the file.
-        (PayloadKind::Iso20022, Algorithm::Ecdsa(Curve::P256 | Curve::Secp256k1) | Algorithm::Rsa(..)) => {
-            iso20022::decode(edition, Scheme::EcdsaSecp256k1, content)
+        (PayloadKind::Iso20022, Algorithm::Ecdsa(_) | Algorithm::Rsa(..)) => {
+            let facts = Facts::Payment(iso20022::payment_as(edition, content)?);
+            Ok(Decoded { facts, jobs: signing_input(scheme, content).into(), account_nonce: None })
         }
         // Not for lists: there, 64 bytes are a digest and a Merkle root.
         (PayloadKind::RawDigest, Algorithm::Rsa(_, Padding::Pkcs1)) => {
-            raw::decode_single(content, |digest| pkcs1_digest(scheme, digest))
+            raw::decode_single(content, |digest| any_digest(scheme, digest).ok_or(ChainError::Pkcs1Digest))
+        }
+        (PayloadKind::RawDigest, Algorithm::Ecdsa(Curve::P384)) => {
+            raw::decode_single(content, |digest| any_digest(scheme, digest).ok_or(ChainError::P384Digest))
         }
         (PayloadKind::RawDigest, _) => raw::decode_single(content, |digest| raw_digest(scheme, digest)),
         (PayloadKind::Wallet(_), _) => Err(ChainError::NeedsWallet),
@@ -100,19 +103,18 @@ fn message(edition: Edition, scheme: ExactHsmScheme, content: &[u8]) -> Result<D
     })
 }
 
-/// Returns the signing input for these bytes: the bytes themselves, or their SHA-256.
+/// Returns the signing input for these bytes: the bytes themselves, or their hash.
 fn signing_input(scheme: ExactHsmScheme, content: &[u8]) -> ToSign {
     match scheme.algorithm() {
         Algorithm::Ed25519 => ToSign::Message(content.to_vec()),
-        Algorithm::Ecdsa(Curve::P256 | Curve::Secp256k1) | Algorithm::Rsa(..) => ToSign::Digest(Digest::of(content)),
+        Algorithm::Ecdsa(_) | Algorithm::Rsa(..) => ToSign::of_digest(scheme.signing_input(content)),
     }
 }
 
-fn pkcs1_digest(scheme: ExactHsmScheme, content: &[u8]) -> Result<ToSign, ChainError> {
-    if !scheme.signs_digest_of(content.len()) || content.iter().all(|byte| *byte == 0) {
-        return Err(ChainError::Pkcs1Digest);
-    }
-    Ok(Digest::from_slice(content).map_or_else(|| ToSign::LongDigest(content.to_vec()), ToSign::Digest))
+/// Like [`raw_digest`], for every length that the scheme signs.
+fn any_digest(scheme: ExactHsmScheme, content: &[u8]) -> Option<ToSign> {
+    let is_valid = scheme.signs_digest_of(content.len()) && content.iter().any(|byte| *byte != 0);
+    is_valid.then(|| ToSign::of_digest(content.to_vec()))
 }
 
 fn raw_digest(scheme: ExactHsmScheme, content: &[u8]) -> Result<ToSign, ChainError> {
@@ -121,6 +123,6 @@ fn raw_digest(scheme: ExactHsmScheme, content: &[u8]) -> Result<ToSign, ChainErr
     let digest = Digest::from_slice(content).filter(|d| d.0 != [0; 32]).ok_or(ChainError::RawDigest)?;
     Ok(match scheme.algorithm() {
         Algorithm::Ed25519 => ToSign::Message(content.to_vec()),
-        Algorithm::Ecdsa(Curve::P256 | Curve::Secp256k1) | Algorithm::Rsa(..) => ToSign::Digest(digest),
+        Algorithm::Ecdsa(_) | Algorithm::Rsa(..) => ToSign::Digest(digest),
     })
 }

@@ -73,7 +73,7 @@ pub fn payment(content: &[u8]) -> Result<PaymentFacts, ChainError> {
     payment_as(LENIENT_EDITION, content)
 }
 
-fn payment_as(edition: Edition, content: &[u8]) -> Result<PaymentFacts, ChainError> {
+pub(crate) fn payment_as(edition: Edition, content: &[u8]) -> Result<PaymentFacts, ChainError> {
     if content.is_empty() {
         return Err(ChainError::Empty);
     }

@@ -78,7 +78,7 @@ impl Jobs {
 pub enum ToSign {
     /// ECDSA, Taproot keys and RSA sign this digest.
     Digest(Digest),
-    /// RSA with PKCS#1 v1.5 signs this digest of SHA-384 or SHA-512.
+    /// P-384, or RSA with PKCS#1 v1.5, signs this digest of SHA-384 or SHA-512.
     LongDigest(Vec<u8>),
     /// A Taproot key signs this digest with the key of an output that commits to scripts.
     Output {
@@ -92,6 +92,11 @@ pub enum ToSign {
 }
 
 impl ToSign {
+    /// A digest of any length.
+    pub(crate) fn of_digest(digest: Vec<u8>) -> Self {
+        Digest::from_slice(&digest).map_or(Self::LongDigest(digest), Self::Digest)
+    }
+
     /// Returns the digest or the message as bytes. For an output that commits to scripts, their Merkle root follows the
     /// digest, because it determines the signing key.
     pub fn to_bytes(&self) -> Vec<u8> {

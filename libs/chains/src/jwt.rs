@@ -23,5 +23,5 @@ pub(crate) fn decode(
     if algorithm != key_algorithm {
         return Err(ChainError::JwtAlgorithm { given: algorithm, key: key_algorithm });
     }
-    Ok(Decoded { facts: Facts::Jwt(facts), jobs: ToSign::Digest(digest).into(), account_nonce: None })
+    Ok(Decoded { facts: Facts::Jwt(facts), jobs: ToSign::of_digest(digest).into(), account_nonce: None })
 }

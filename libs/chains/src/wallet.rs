@@ -35,7 +35,7 @@ impl Wallet {
         let scheme = match key.scheme().algorithm() {
             Algorithm::Ecdsa(Curve::Secp256k1) => Scheme::EcdsaSecp256k1,
             Algorithm::Ed25519 => Scheme::Ed25519,
-            Algorithm::Ecdsa(Curve::P256) | Algorithm::Rsa(..) => return None,
+            Algorithm::Ecdsa(Curve::P256 | Curve::P384) | Algorithm::Rsa(..) => return None,
         };
         Some(Self {
             scheme,

@@ -23,6 +23,7 @@ fn record(key: &str, purpose: Purpose, public_key: PublicKey) -> HsmKeyRecord {
         purpose: purpose.into(),
         home: name(0),
         material: Material::Signing(public_key.into()),
+        imported: false,
     }
 }
 
@@ -263,6 +264,30 @@ fn the_pkcs1_scheme_and_the_jwt_purpose_need_edition_three() {
         for permit in decisions(&three) {
             assert_eq!(permit.unwrap().operation(), &RequestedKey::Signing(spec.clone()));
         }
+    }
+}
+
+#[test]
+fn other_curves_and_sizes_need_edition_four_and_rules_see_their_exact_names() {
+    let three = World::of_edition(3, "");
+    let rule = r#"@id("weak") forbid (principal, action == Action::"create_key", resource)
+                  when { context.spec.scheme == "rsa-2048" };"#;
+    let four = World::of_edition(4, rule);
+    for name_of_scheme in ["ecdsa-p384", "rsa-2048", "rsa-2048-pkcs1", "rsa-4096", "rsa-4096-pkcs1"] {
+        let scheme = ExactHsmScheme::parse(name_of_scheme).unwrap();
+        let spec = ExactHsmKeySpec::new(scheme, ExactPurpose::Jwt, name(0)).unwrap();
+        let vote = |w: &World| {
+            let intent = Intent {
+                action: Action::CreateHsmKey,
+                kind: ContentKind::HsmKeySpec,
+                content: spec.to_bytes(),
+                ..note(w)
+            };
+            admit_name_vote(verify_intent(&w.bundle, w.sign_intent(&intent)).unwrap(), &w.bundle, NOW).map(drop)
+        };
+        assert_eq!(vote(&three).unwrap_err().exact(), Some(ExactReason::EDITION_TOO_OLD));
+        // The permitting rule excludes `rsa-3072`, which is the category of every RSA scheme.
+        assert_eq!(vote(&four).is_ok(), scheme != ExactHsmScheme::Rsa2048, "{scheme}");
     }
 }
 

@@ -19,8 +19,17 @@ pub struct Kryoptic;
 
 impl Kind for Kryoptic {
     const PROFILE: &'static str = include_str!("../../../hsm-adapter/profiles/kryoptic-1.5.toml");
-    const SCHEMES: &'static [ExactHsmScheme] =
-        &[ExactHsmScheme::EcdsaP256, ExactHsmScheme::Ed25519, ExactHsmScheme::Rsa3072, ExactHsmScheme::Rsa3072Pkcs1];
+    const SCHEMES: &'static [ExactHsmScheme] = &[
+        ExactHsmScheme::EcdsaP256,
+        ExactHsmScheme::Ed25519,
+        ExactHsmScheme::Rsa3072,
+        ExactHsmScheme::Rsa3072Pkcs1,
+        ExactHsmScheme::EcdsaP384,
+        ExactHsmScheme::Rsa2048,
+        ExactHsmScheme::Rsa2048Pkcs1,
+        ExactHsmScheme::Rsa4096,
+        ExactHsmScheme::Rsa4096Pkcs1,
+    ];
     const PIN_LOCKS: bool = true;
     const REPORTS_WRONG_PINS: bool = false;
     const SEES_A_NEW_PIN: bool = true;

@@ -19,7 +19,7 @@ use secp256k1::{Message, SECP256K1, Scalar, XOnlyPublicKey, schnorr};
 use sha2::{Digest as _, Sha256};
 use tally_chains::{Assembled, Decoded, ProducedSignature, ToSign, assemble, decode, decode_hsm, evm_address};
 use tally_client::{ListedSignature, Signed};
-use tally_domain::algorithm::{Algorithm, Curve, Padding, RsaSize};
+use tally_domain::algorithm::{Algorithm, Curve, Padding};
 use tally_domain::spki::Parts;
 use tally_domain::{ChainFamily, Digest, HsmPublicKey, Intent, PayloadKind, Scheme, WalletFormat};
 
@@ -188,7 +188,11 @@ fn verify_hsm_signature(key: &HsmPublicKey, to_sign: &ToSign, entry: &ListedSign
             (&SHA256, &digest.0),
             &entry.signature,
         ),
-        (Algorithm::Rsa(RsaSize::Bits3072, padding), ToSign::Digest(_) | ToSign::LongDigest(_), _) => {
+        // The key's own check uses AWS-LC.
+        (Algorithm::Ecdsa(Curve::P384), ToSign::Digest(_) | ToSign::LongDigest(_), _) => {
+            key.verify(to_sign.message(), &entry.signature).ok().context("the signature does not verify with AWS-LC")
+        }
+        (Algorithm::Rsa(_, padding), ToSign::Digest(_) | ToSign::LongDigest(_), _) => {
             let key = entry.public_key.get(RSA_KEY_OFFSET..).context("the RSA key is too short")?;
             let (algorithm, hash) = match (padding, to_sign.message().len()) {
                 (Padding::Pkcs1, 64) => (&RSA_PKCS1_2048_8192_SHA512, &SHA512),
@@ -199,13 +203,13 @@ fn verify_hsm_signature(key: &HsmPublicKey, to_sign: &ToSign, entry: &ListedSign
             verify_with_aws_lc(algorithm, key, (hash, to_sign.message()), &entry.signature)
         }
         (Algorithm::Ed25519, ToSign::Message(message), Parts::Ed25519(key)) => ed25519(&key, message, &entry.signature),
-        (Algorithm::Ecdsa(Curve::P256) | Algorithm::Rsa(RsaSize::Bits3072, _) | Algorithm::Ed25519, ..) => {
+        (Algorithm::Ecdsa(Curve::P256 | Curve::P384) | Algorithm::Rsa(..) | Algorithm::Ed25519, ..) => {
             bail!("the key's scheme cannot sign this type of content")
         }
     }
 }
 
-/// Where the `RSAPublicKey` begins in the SubjectPublicKeyInfo of an RSA key of 3072 bits.
+/// Where the `RSAPublicKey` begins in the SubjectPublicKeyInfo of an RSA key of any supported size.
 const RSA_KEY_OFFSET: usize = 24;
 
 fn verify_with_aws_lc(

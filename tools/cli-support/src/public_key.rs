@@ -4,7 +4,7 @@ use crate::output::UsageError;
 use anyhow::Context as _;
 use serde_json::{Value, json};
 use tally_chains::Wallet;
-use tally_client::{KeyBacking, KeyInfo};
+use tally_client::{ExactBacking, ExactKeyInfo};
 use tally_domain::{Backing, DerivationPath, Digest, ExactHsmScheme, HsmPublicKey, Purpose};
 
 /// The error for a derivation path on an HSM key.
@@ -13,7 +13,7 @@ pub const ONE_ADDRESS: &str =
 
 /// Returns what is needed to derive the key's addresses: its root public key, its chain code and the derivation path of
 /// the account. A `Wallet` holds no secret.
-pub fn wallet(key: &KeyInfo, account: &DerivationPath) -> anyhow::Result<Wallet> {
+pub fn wallet(key: &ExactKeyInfo, account: &DerivationPath) -> anyhow::Result<Wallet> {
     let no_chain = || {
         UsageError(format!(
             "key {} has no address: no supported chain uses its scheme, {}",
@@ -22,22 +22,22 @@ pub fn wallet(key: &KeyInfo, account: &DerivationPath) -> anyhow::Result<Wallet>
         ))
     };
     let (scheme, public_key, chain_code) = match &key.backing {
-        KeyBacking::Threshold { scheme, xpub: Some(xpub), .. } => {
+        ExactBacking::Threshold { scheme, xpub: Some(xpub), .. } => {
             let root: bip32::XPub = xpub.parse().context("cannot parse the xpub that the node returned")?;
             (*scheme, root.to_bytes().to_vec(), Some(Digest(root.attrs().chain_code)))
         }
-        KeyBacking::Threshold { scheme, chain_code, .. } => (*scheme, key.public_key.clone(), *chain_code),
-        KeyBacking::Hsm { public_key, .. } if account.is_root() => {
-            return Ok(Wallet::from_hsm_key(&public_key.clone().into()).ok_or_else(no_chain)?);
+        ExactBacking::Threshold { scheme, chain_code, .. } => (*scheme, key.public_key.clone(), *chain_code),
+        ExactBacking::Hsm { public_key, .. } if account.is_root() => {
+            return Ok(public_key.as_ref().and_then(Wallet::from_hsm_key).ok_or_else(no_chain)?);
         }
-        KeyBacking::Hsm { .. } => return Err(UsageError(ONE_ADDRESS.into()).into()),
-        KeyBacking::Kek { .. } => return Err(no_chain().into()),
+        ExactBacking::Hsm { .. } => return Err(UsageError(ONE_ADDRESS.into()).into()),
+        _ => return Err(no_chain().into()),
     };
     Ok(Wallet { scheme, public_key, chain_code, account: account.clone() })
 }
 
 /// Builds a JSON Web Key. `alg` is set only if the key signs messages as that algorithm specifies.
-pub fn jwk(key: &KeyInfo, public: &HsmPublicKey) -> Value {
+pub fn jwk(key: &ExactKeyInfo, public: &HsmPublicKey) -> Value {
     let mut members = public.jwk_members();
     members.insert("kid", key.name.to_string());
     // Threshold ECDSA adds the EIP-191 prefix to messages, which matches no JOSE algorithm.

@@ -1,7 +1,7 @@
 //! What the command line and the agent both need to request a Bitcoin, Solana or Tron signature.
 
 use crate::public_key;
-use tally_client::KeyInfo;
+use tally_client::ExactKeyInfo;
 use tally_domain::facts::Facts;
 use tally_domain::{Edition, ExactNetwork, Intent, Network, WalletFormat};
 
@@ -35,7 +35,7 @@ pub fn sdk_network(network: ExactNetwork) -> Network {
 
 /// Returns the hints that approvers see for a PSBT, such as why an output was not recognised as change. A permitted
 /// request's response does not carry them, so the PSBT is decoded again. Other content has none.
-pub fn psbt_hints(key: &KeyInfo, intent: &Intent) -> Vec<String> {
+pub fn psbt_hints(key: &ExactKeyInfo, intent: &Intent) -> Vec<String> {
     let decode = |format| {
         let paths = intent.transaction().map(|content| content.receiving_paths().to_vec()).unwrap_or_default();
         let wallet = public_key::wallet(key, &intent.path).ok()?;

@@ -103,7 +103,7 @@ impl Bench {
 
 impl Sign {
     async fn run(self, client: &Client) -> anyhow::Result<CommandOutput> {
-        let key = client.key(&self.key).await?;
+        let key = client.exact_key(&self.key).await?.key;
         let signs_transactions = self.evm || self.transfers.is_some() || self.inputs.is_some();
         let (options_match_purpose, hint) = match key.purpose {
             Purpose::Transaction => (signs_transactions, "pass --evm, --transfers or --inputs"),

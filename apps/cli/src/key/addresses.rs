@@ -12,7 +12,7 @@ use tally_chains::{INDEX_MAX, evm_address, solana, tron};
 use tally_cli_support::input;
 use tally_cli_support::output::{CommandOutput, Printer, UsageError, field};
 use tally_cli_support::public_key::{ONE_ADDRESS, wallet};
-use tally_client::{Client, KeyInfo};
+use tally_client::{Client, ExactKeyInfo};
 use tally_domain::key::end::RetirementState;
 use tally_domain::{ChainFamily, DerivationPath, ExactNetwork, KeyName, Network, Purpose, Scheme};
 
@@ -109,7 +109,7 @@ enum AddressFormat {
 impl AddressFormat {
     /// Selects the format. Fails if the key could not spend from such an address.
     fn select(
-        key: &KeyInfo,
+        key: &ExactKeyInfo,
         scheme: Scheme,
         network: Option<ExactNetwork>,
         kind: &AddressTypeArg,
@@ -189,7 +189,7 @@ impl AddressFormat {
 }
 
 /// Prints the warnings that a user should see before sharing an address in this format.
-fn warn(key: &KeyInfo, address_format: AddressFormat, out: Printer) {
+fn warn(key: &ExactKeyInfo, address_format: AddressFormat, out: Printer) {
     if key.network.is_none() && key.purpose == Purpose::Transaction && !matches!(address_format, AddressFormat::Evm) {
         out.note(&format!(
             "the active bundle's networks.toml does not name key {}: it is for the main network",
@@ -221,7 +221,7 @@ pub async fn show_address(
     out: Printer,
 ) -> anyhow::Result<CommandOutput> {
     let child = client.derive(name, path).await?;
-    let key = client.key(name).await?;
+    let key = client.exact_key(name).await?.key;
     if chain == Chain::Evm && child.evm_address.is_none() {
         let message = "the key has no EVM address: that requires the scheme ecdsa-secp256k1 and, for an HSM key, the \
              purpose `transaction`";
@@ -250,7 +250,7 @@ pub async fn show_address(
 impl Addresses {
     /// Runs the command. Only the root key is fetched from the nodes.
     pub async fn run(self, client: &Client, out: Printer) -> anyhow::Result<CommandOutput> {
-        let key = client.key(&self.account.name).await?;
+        let key = client.exact_key(&self.account.name).await?.key;
         let account = &self.account.path;
         let wallet = wallet(&key, account)?;
         ensure!(wallet.chain_code.is_some(), UsageError(ONE_ADDRESS.into()));
@@ -281,7 +281,7 @@ impl AccountArgs {
         kind: &AddressTypeArg,
         out: Printer,
     ) -> anyhow::Result<(Account, ExactNetwork, AddressType)> {
-        let key = client.key(&self.name).await?;
+        let key = client.exact_key(&self.name).await?.key;
         let wallet = wallet(&key, &self.path)?;
         let AddressFormat::Bitcoin(network, kind) =
             AddressFormat::select(&key, wallet.scheme, Some(key.network_of(Network::Bitcoin).into()), kind)?

@@ -3,7 +3,7 @@
 use super::Key;
 use serde_json::json;
 use tally_cli_support::output::{CommandOutput, Printer};
-use tally_client::{Client, Exit, KeyDetails};
+use tally_client::{Client, ExactKeyDetails, Exit};
 use tally_domain::KeyName;
 
 /// The keys whose addresses or public keys a command shows.
@@ -32,15 +32,15 @@ impl Shown {
             return output;
         }
         let keys = match &self {
-            Self::One(name) => client.key_details(name).await.map(|key| vec![key]),
-            Self::All => client.all_key_details().await,
+            Self::One(name) => client.exact_key(name).await.map(|key| vec![key]),
+            Self::All => client.exact_keys().await,
         };
         let warnings: Vec<_> = match &keys {
             Ok(keys) => keys.iter().filter_map(warning).collect(),
             // The command itself has succeeded, and may have created a key.
             Err(error) => vec![format!("cannot check whether a key ceremony is still open: {error}")],
         };
-        if let (Self::One(_), Ok([KeyDetails { ceremony: Some(state), .. }])) = (&self, keys.as_deref()) {
+        if let (Self::One(_), Ok([ExactKeyDetails { ceremony: Some(state), .. }])) = (&self, keys.as_deref()) {
             output = output.with_members(json!({ "ceremony": state }));
         }
         warnings.iter().for_each(|warning| out.note(warning));
@@ -48,7 +48,7 @@ impl Shown {
     }
 }
 
-fn warning(details: &KeyDetails) -> Option<String> {
+fn warning(details: &ExactKeyDetails) -> Option<String> {
     let why = match details.ceremony.as_deref()? {
         "closed" => return None,
         "other-key" => "it is not the key of the ceremony in ceremonies.toml",

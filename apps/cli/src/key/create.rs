@@ -23,8 +23,9 @@ pub struct Create {
     ///
     /// A threshold key takes ecdsa-secp256k1, ed25519 or schnorr-secp256k1-taproot.
     ///
-    /// An HSM key takes ecdsa-p256, ecdsa-secp256k1, ed25519, rsa-3072 (PSS padding) or rsa-3072-pkcs1 (PKCS#1 v1.5
-    /// padding, which most tools expect; needs bundle edition 3).
+    /// An HSM key takes ecdsa-p256, ecdsa-p384, ecdsa-secp256k1, ed25519 or an RSA scheme. rsa-2048-pkcs1,
+    /// rsa-3072-pkcs1 and rsa-4096-pkcs1 have PKCS#1 v1.5 padding, which most tools expect. rsa-2048, rsa-3072 and
+    /// rsa-4096 have PSS padding.
     #[arg(long)]
     scheme: String,
     /// The number of nodes needed to sign. Required for a threshold key, and not allowed for an HSM key.
@@ -48,7 +49,7 @@ pub struct Create {
     ///
     /// `raw` is available only for HSM keys and for the scheme schnorr-secp256k1-taproot.
     ///
-    /// `jwt` is available only for HSM keys of scheme ecdsa-p256, rsa-3072-pkcs1 or rsa-3072, from bundle edition 3.
+    /// `jwt` is available only for HSM keys with ecdsa-p256, ecdsa-p384 or an RSA scheme.
     #[arg(long, value_parser = |s: &str| ExactPurpose::parse(s))]
     purpose: Option<ExactPurpose>,
     #[command(flatten)]
@@ -64,7 +65,7 @@ impl Create {
         };
         let prepared = self.request.prepare(client, store, params)?;
         let progress = Progress::start(&format!("creating {}", self.name), None);
-        let created = client.create_key(&prepared.intent).await;
+        let created = client.create_exact_key(&prepared.intent).await;
         drop(progress);
         let created = store.finish(&prepared, created)?;
         let purpose = self.purpose.unwrap_or(created.key.purpose.into()).as_str();

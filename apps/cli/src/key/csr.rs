@@ -5,14 +5,13 @@ mod san;
 
 use super::public::unknown_scheme;
 use crate::intents::IntentStore;
-use anyhow::Context as _;
 use serde_json::json;
 use tally_cli_support::crosscheck;
 use tally_cli_support::input;
 use tally_cli_support::output::{CommandOutput, UsageError};
-use tally_client::{Client, ClientError, KeyBacking, KeyDetails, RequestParams};
+use tally_client::{Client, ClientError, ExactBacking, ExactKeyDetails, RequestParams};
 use tally_domain::algorithm::{Algorithm, Curve, Padding};
-use tally_domain::{Digest, ExactHsmScheme, ExactPurpose, HsmPublicKey, KeyName, Purpose, RequestId};
+use tally_domain::{ExactHsmScheme, ExactPurpose, HsmPublicKey, KeyName, Purpose, RequestId};
 use x509_cert::attr::Attributes;
 use x509_cert::der::asn1::{Any, BitString, ObjectIdentifier, Uint};
 use x509_cert::der::pem::LineEnding;
@@ -24,8 +23,9 @@ use x509_cert::name::Name;
 use x509_cert::request::{CertReq, CertReqInfo, ExtensionReq, Version};
 use x509_cert::spki::{AlgorithmIdentifier, SubjectPublicKeyInfoOwned};
 
-/// ecdsa-with-SHA256 (RFC 5758), Ed25519 (RFC 8410), RSASSA-PSS and sha256WithRSAEncryption (RFC 4055).
+/// ecdsa-with-SHA256 and -SHA384 (RFC 5758), Ed25519 (RFC 8410), RSASSA-PSS and sha256WithRSAEncryption (RFC 4055).
 const ECDSA_SHA256: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.4.3.2");
+const ECDSA_SHA384: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.4.3.3");
 const ED25519: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.101.112");
 const RSA_PSS: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.10");
 const RSA_PKCS1_SHA256: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.11");
@@ -64,7 +64,7 @@ impl Csr {
                 self.subject
             ))
         })?;
-        let details = client.key_details(&self.name).await?;
+        let details = client.exact_key(&self.name).await?;
         let key = &details.key;
         let public = signing_key(&details)?;
         let info = CertReqInfo {
@@ -75,7 +75,7 @@ impl Csr {
         };
         let content = info.to_der()?;
         let params = match key.purpose {
-            Purpose::Raw => RequestParams::sign_raw(self.name, Digest::of(&content).0),
+            Purpose::Raw => RequestParams::sign_digest(self.name, &public.scheme().signing_input(&content)),
             _ => RequestParams::sign_message(self.name, content.clone()),
         };
         let prepared = store.prepare(client, params.note("certificate request"), self.request_id)?;
@@ -93,10 +93,10 @@ impl Csr {
 }
 
 /// Returns the public key, if the key can sign a certificate request.
-fn signing_key(details: &KeyDetails) -> Result<HsmPublicKey, UsageError> {
+fn signing_key(details: &ExactKeyDetails) -> Result<HsmPublicKey, UsageError> {
     let why = match (&details.key.backing, ExactPurpose::parse(&details.exact_purpose)) {
-        (KeyBacking::Hsm { .. }, Ok(ExactPurpose::Raw | ExactPurpose::Message)) => {
-            match details.hsm_public_key().ok_or_else(|| unknown_scheme(details))? {
+        (ExactBacking::Hsm { .. }, Ok(ExactPurpose::Raw | ExactPurpose::Message)) => {
+            match details.key.backing.hsm_public_key().cloned().ok_or_else(|| unknown_scheme(details))? {
                 public if public.scheme() != ExactHsmScheme::Ed25519 || details.key.purpose == Purpose::Message => {
                     return Ok(public);
                 }
@@ -135,6 +135,7 @@ fn explain_binary(mut error: ClientError) -> ClientError {
 fn request(info: CertReqInfo, scheme: ExactHsmScheme, signature: &[u8]) -> anyhow::Result<CertReq> {
     let (oid, parameters, signature) = match scheme.algorithm() {
         Algorithm::Ecdsa(Curve::P256 | Curve::Secp256k1) => (ECDSA_SHA256, None, ecdsa_der(signature)?),
+        Algorithm::Ecdsa(Curve::P384) => (ECDSA_SHA384, None, ecdsa_der(signature)?),
         Algorithm::Ed25519 => (ED25519, None, signature.to_vec()),
         Algorithm::Rsa(_, Padding::Pss) => (RSA_PSS, Some(Any::from_der(&PSS_PARAMS)?), signature.to_vec()),
         Algorithm::Rsa(_, Padding::Pkcs1) => (RSA_PKCS1_SHA256, Some(Any::null()), signature.to_vec()),
@@ -145,6 +146,6 @@ fn request(info: CertReqInfo, scheme: ExactHsmScheme, signature: &[u8]) -> anyho
 
 /// `SEQUENCE { INTEGER r, INTEGER s }` (RFC 5480).
 fn ecdsa_der(signature: &[u8]) -> anyhow::Result<Vec<u8>> {
-    let (r, s) = signature.split_at_checked(32).context("the signature is too short")?;
+    let (r, s) = signature.split_at(signature.len() / 2);
     Ok(vec![Uint::new(r)?, Uint::new(s)?].to_der()?)
 }

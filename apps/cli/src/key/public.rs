@@ -3,9 +3,9 @@
 use serde_json::json;
 use tally_cli_support::output::{CommandOutput, UsageError};
 use tally_cli_support::public_key::jwk;
-use tally_client::{Client, KeyBacking, KeyDetails};
+use tally_client::{Client, ExactBacking, ExactKeyDetails};
 use tally_domain::jwk::key_set;
-use tally_domain::{ExactPurpose, HsmPublicKey, KeyName, Reason, Scheme};
+use tally_domain::{ExactPurpose, HsmPublicKey, KeyName, PublicKey, Reason, Scheme};
 
 /// The formats in which a public key can be exported.
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
@@ -20,12 +20,12 @@ pub enum Format {
 
 /// Exports the public keys in the given format.
 pub async fn export(client: &Client, names: &[KeyName], format: Format) -> anyhow::Result<CommandOutput> {
-    let mut keys: Vec<(KeyDetails, HsmPublicKey)> = Vec::new();
+    let mut keys: Vec<(ExactKeyDetails, HsmPublicKey)> = Vec::new();
     for name in names {
         if keys.iter().any(|(details, _)| details.key.name == *name) {
             return Err(UsageError(format!("key {name} is named twice")).into());
         }
-        let details = client.key_details(name).await?;
+        let details = client.exact_key(name).await?;
         let public = public_key(&details, format)?;
         keys.push((details, public));
     }
@@ -40,11 +40,11 @@ pub async fn export(client: &Client, names: &[KeyName], format: Format) -> anyho
     Ok(CommandOutput::success(format!("{document:#}"), document))
 }
 
-fn public_key(details: &KeyDetails, format: Format) -> Result<HsmPublicKey, UsageError> {
+fn public_key(details: &ExactKeyDetails, format: Format) -> Result<HsmPublicKey, UsageError> {
     let key = &details.key;
     let refusal = match (&key.backing, format) {
-        (KeyBacking::Kek { .. }, _) => format!("{}: {}", key.name, Reason::KeyNotExportable.sentence()),
-        (KeyBacking::Threshold { scheme: Scheme::Taproot, .. }, _) => {
+        (ExactBacking::Kek { .. }, _) => format!("{}: {}", key.name, Reason::KeyNotExportable.sentence()),
+        (ExactBacking::Threshold { scheme: Scheme::Taproot, .. }, _) => {
             "an x-only public key cannot be exported as PEM or JWK; `tally key show` prints it in hex, with the xpub"
                 .into()
         }
@@ -52,25 +52,25 @@ fn public_key(details: &KeyDetails, format: Format) -> Result<HsmPublicKey, Usag
         (_, Format::Jwks) if details.exact_purpose != ExactPurpose::Jwt.as_str() => {
             format!("a JWK Set lists only keys with the purpose `jwt`, which {} lacks: use --format jwk", key.name)
         }
-        (KeyBacking::Threshold { .. }, _) => {
+        (ExactBacking::Threshold { .. }, _) => {
             let unreadable = || UsageError(format!("cannot parse the public key of {}", key.name));
-            return key.to_public_key().map(Into::into).ok_or_else(unreadable);
+            return PublicKey::from_threshold(&key.public_key).ok().map(Into::into).ok_or_else(unreadable);
         }
-        (KeyBacking::Hsm { .. }, _) => return details.hsm_public_key().ok_or_else(|| unknown_scheme(details)),
+        _ => return key.backing.hsm_public_key().cloned().ok_or_else(|| unknown_scheme(details)),
     };
     Err(UsageError(refusal))
 }
 
 /// The error for a key of a scheme that only newer nodes know.
-pub(super) fn unknown_scheme(details: &KeyDetails) -> UsageError {
+pub(super) fn unknown_scheme(details: &ExactKeyDetails) -> UsageError {
     let name = &details.key.name;
     let scheme = &details.exact_scheme;
     UsageError(format!("key {name} has the scheme {scheme:?}, which this version does not know: update tally"))
 }
 
-fn pem(keys: &[(KeyDetails, HsmPublicKey)]) -> CommandOutput {
+fn pem(keys: &[(ExactKeyDetails, HsmPublicKey)]) -> CommandOutput {
     let text: String = keys.iter().map(|(_, public)| public.to_pem()).collect();
-    let entry = |(details, public): &(KeyDetails, HsmPublicKey)| {
+    let entry = |(details, public): &(ExactKeyDetails, HsmPublicKey)| {
         let name = details.key.name.as_str();
         let pem = public.to_pem();
         json!({ "name": name, "pem": pem })

@@ -55,7 +55,7 @@ struct Run<'a> {
 impl Prove {
     pub(super) async fn run(self, client: &Client, out: Printer) -> anyhow::Result<CommandOutput> {
         disk::must_be_new(&self.out)?;
-        let addresses = self.range.addresses(&client.key(&self.key).await?)?;
+        let addresses = self.range.addresses(&client.exact_key(&self.key).await?.key)?;
         let challenge = Challenge::new(addresses.chain, &self.challenge, self.block.as_deref());
         let challenge = challenge.map_err(|e| UsageError(e.to_string()))?;
         let journal = Journal::open(disk::with_suffix(&self.out, ".partial"), &challenge)?;

@@ -8,7 +8,7 @@ use tally_chains::{evm_address, solana};
 use tally_cli_support::input;
 use tally_cli_support::output::UsageError;
 use tally_cli_support::public_key::wallet;
-use tally_client::KeyInfo;
+use tally_client::ExactKeyInfo;
 use tally_domain::{ChainFamily, DerivationPath, Purpose, Scheme};
 
 /// The options that select addresses.
@@ -53,7 +53,7 @@ pub struct Addresses {
 
 impl Range {
     /// Derives the addresses. Fails if the key could not spend from them.
-    pub fn addresses(&self, key: &KeyInfo) -> anyhow::Result<Addresses> {
+    pub fn addresses(&self, key: &ExactKeyInfo) -> anyhow::Result<Addresses> {
         let name = &key.name;
         let wallet = wallet(key, &self.path)?;
         let usage = |why: String| UsageError(format!("key {name} {why}"));

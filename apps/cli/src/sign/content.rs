@@ -69,8 +69,8 @@ pub struct Content {
     /// A raw digest, as 64 hex digits. The nodes cannot inspect the content behind it.
     ///
     /// Requires an HSM key or a Taproot key with the purpose `raw`. For a Taproot output that commits to scripts,
-    /// append their Merkle root (BIP-341) as another 64 hex digits. An rsa-3072-pkcs1 key also signs a SHA-384 (96
-    /// digits) or a SHA-512 (128 digits).
+    /// append their Merkle root (BIP-341) as another 64 hex digits. An ecdsa-p384 key also signs a SHA-384 (96
+    /// digits). An RSA key with PKCS#1 v1.5 also signs a SHA-384 or a SHA-512 (128 digits).
     #[arg(long, value_parser = digests::parse_single, value_name = "HEX")]
     raw_digest: Option<digests::SingleDigest>,
     /// A file with up to 100 raw digests for one request, one per line. Use `-` for standard input.

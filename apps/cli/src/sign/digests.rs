@@ -13,8 +13,8 @@ pub(super) struct SingleDigest(pub(super) Vec<u8>);
 /// Parses the value of `--raw-digest`. The key determines whether 64 bytes are a SHA-512 or end in a Merkle root.
 pub(super) fn parse_single(text: &str) -> Result<SingleDigest, String> {
     let bytes = hex::decode(without_prefix(text)).ok().filter(|bytes| matches!(bytes.len(), 32 | 48 | 64));
-    let form =
-        "a digest is 64 hex digits, or 128 with a Merkle root appended; an rsa-3072-pkcs1 key also takes 96 or 128";
+    let form = "a digest is 64 hex digits, or 128 with a Merkle root appended; an ecdsa-p384 key also takes 96, and \
+                a PKCS#1 v1.5 key 96 or 128";
     bytes.map(SingleDigest).ok_or_else(|| form.into())
 }
 

@@ -121,7 +121,7 @@ impl WalletOptions {
         let key_chain = match (self.network, &self.of_draft) {
             (Some(_), _) => None,
             (None, Some(draft_chain)) => draft_chain.clone(),
-            (None, None) => client.key(key).await?.network,
+            (None, None) => client.exact_key(key).await?.key.network,
         };
         let network = wallet::network(self.network, key_chain.as_deref(), main);
         Ok(network.map_err(|why| UsageError(format!("--network: {why}")))?)

@@ -9,8 +9,8 @@ use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKe
 use aws_lc_rs::hmac;
 use aws_lc_rs::key_wrap::{AES_256, AesKek, KeyWrap as _, KeyWrapPadded as _};
 use aws_lc_rs::signature::{
-    ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P256K1_SHA256_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair, RSA_PKCS1_SHA256,
-    RSA_PSS_SHA256, RsaKeyPair,
+    ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P256K1_SHA256_FIXED_SIGNING, ECDSA_P384_SHA384_FIXED_SIGNING, EcdsaKeyPair,
+    Ed25519KeyPair, RSA_PKCS1_SHA256, RSA_PSS_SHA256, RsaKeyPair,
 };
 use std::collections::BTreeMap;
 use tally_backup_format::hsm_backup::{KeyFile, Reader};
@@ -193,6 +193,7 @@ fn check_key_pair(pkcs8: &SecretBytes, public: &HsmPublicKey) -> Option<()> {
     };
     let signature = match scheme.algorithm() {
         Algorithm::Ecdsa(Curve::P256) => ecdsa(&ECDSA_P256_SHA256_FIXED_SIGNING)?,
+        Algorithm::Ecdsa(Curve::P384) => ecdsa(&ECDSA_P384_SHA384_FIXED_SIGNING)?,
         Algorithm::Ecdsa(Curve::Secp256k1) => ecdsa(&ECDSA_P256K1_SHA256_FIXED_SIGNING)?,
         Algorithm::Ed25519 => {
             Ed25519KeyPair::from_pkcs8_maybe_unchecked(der).ok()?.sign(PROBE_MESSAGE).as_ref().to_vec()

@@ -5,21 +5,18 @@ use tally_domain::spki::ethereum_signature;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::vote::QuorumCertificate;
 use tally_domain::{
-    ClientId, DerivationPath, Digest, KeyName, NodeName, Reason, RequestId, Tenant, UnixMillis, WalletFormat,
-    WalletKind,
+    ClientId, DerivationPath, Digest, ExactHsmScheme, KeyName, NodeName, Reason, RequestId, Tenant, UnixMillis,
+    WalletFormat, WalletKind,
 };
 use tally_proto::v1;
 
-/// The length of an ECDSA or Ed25519 signature.
+/// The length of a threshold key's signature.
 const SIGNATURE_BYTES: usize = 64;
-
-/// The length of an RSA-3072 signature.
-const RSA_SIGNATURE_BYTES: usize = 384;
 
 /// A signature, and the proof that it was permitted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Signed {
-    /// ECDSA: r and s, 32 bytes each, low s. Ed25519: 64 bytes. RSA: PSS, 384 bytes.
+    /// ECDSA: r and s, 32 bytes each (P-384: 48), low s. Ed25519: 64 bytes. RSA: as long as the modulus.
     pub signature: Vec<u8>,
     /// ECDSA only: 0 or 1.
     pub recovery_id: u8,
@@ -181,7 +178,8 @@ pub struct RequestPage {
 
 pub(crate) fn signed(r: v1::SignResponse) -> Result<Signed, BadField> {
     let home = super::non_empty(r.home).map(|home| NodeName::parse(&home)).transpose().map_err(|_| BadField("home"))?;
-    let fits = |len| len == SIGNATURE_BYTES || (home.is_some() && len == RSA_SIGNATURE_BYTES);
+    let fits_hsm = |len| ExactHsmScheme::ALL.iter().any(|scheme| scheme.algorithm().signature_bytes() == len);
+    let fits = |len| len == SIGNATURE_BYTES || (home.is_some() && fits_hsm(len));
     let read = |signature: Option<v1::Signature>| {
         let signature = signature.filter(|s| fits(s.bytes.len())).ok_or(BadField("signature"))?;
         match u8::try_from(signature.recovery_id) {

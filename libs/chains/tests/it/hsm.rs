@@ -29,7 +29,7 @@ fn messages_are_hashed_without_a_prefix_or_signed_directly_with_ed25519() {
 }
 
 #[test]
-fn only_a_pkcs1_key_signs_longer_digests_and_never_in_a_list() {
+fn a_pkcs1_key_signs_longer_digests_and_never_in_a_list() {
     let pkcs1 = |kind, content: &[u8]| decode_hsm(kind, ExactHsmScheme::Rsa3072Pkcs1, "", content);
     for length in [32, 48, 64] {
         let digest = vec![7; length];
@@ -84,8 +84,21 @@ fn transaction_decodes_the_same_for_hsm_and_threshold_keys() {
     let kind = PayloadKind::EvmTransaction;
     let by_hsm = decode_hsm(kind, ExactHsmScheme::EcdsaSecp256k1, "eip155:1", &tx).unwrap();
     assert_eq!(by_hsm, decode(kind, Scheme::EcdsaSecp256k1, "eip155:1", &tx).unwrap());
-    for scheme in [ExactHsmScheme::EcdsaP256, ExactHsmScheme::Ed25519, ExactHsmScheme::Rsa3072] {
+    for scheme in [ExactHsmScheme::EcdsaP256, ExactHsmScheme::Ed25519, ExactHsmScheme::Rsa2048Pkcs1] {
         let e = decode_hsm(kind, scheme, "eip155:1", &tx).unwrap_err();
-        assert_eq!((e.reason(), e), (Reason::KeyScheme, ChainError::HsmKeyScheme { scheme: scheme.category() }));
+        assert_eq!((e.reason(), e), (Reason::KeyScheme, ChainError::HsmKeyScheme { scheme }));
+    }
+}
+
+#[test]
+fn a_p384_key_hashes_with_sha384_and_signs_two_digest_lengths() {
+    let p384 = |kind, content: &[u8]| decode_hsm(kind, ExactHsmScheme::EcdsaP384, "", content);
+    let abc = "cb00753f45a35e8bb5a03d699ac65007272c32ab0eded1631a8b605a43ff5bed8086072ba1e7cc2358baeca134c825a7";
+    assert_eq!(hex::encode(p384(PayloadKind::Message, b"abc").unwrap().jobs.first().to_sign.message()), abc);
+    for digest in [&[7; 32][..], &[7; 48]] {
+        assert_eq!(p384(PayloadKind::RawDigest, digest).unwrap().jobs.first().to_sign.message(), digest);
+    }
+    for bad in [&[][..], &[7; 47], &[7; 64], &[0; 32], &[0; 48]] {
+        assert_eq!(p384(PayloadKind::RawDigest, bad), Err(ChainError::P384Digest));
     }
 }

@@ -20,6 +20,8 @@ pub enum Algorithm {
 pub enum Curve {
     /// NIST P-256.
     P256,
+    /// NIST P-384.
+    P384,
     /// secp256k1.
     Secp256k1,
 }
@@ -27,8 +29,12 @@ pub enum Curve {
 /// The size of an RSA modulus.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RsaSize {
+    /// 2048 bits.
+    Bits2048,
     /// 3072 bits.
     Bits3072,
+    /// 4096 bits.
+    Bits4096,
 }
 
 /// The padding of an RSA signature (RFC 8017).
@@ -41,6 +47,15 @@ pub enum Padding {
 }
 
 impl Algorithm {
+    /// The length of a signature.
+    pub fn signature_bytes(self) -> usize {
+        match self {
+            Self::Ecdsa(curve) => 2 * curve.bytes(),
+            Self::Ed25519 => ed25519_dalek::SIGNATURE_LENGTH,
+            Self::Rsa(size, _) => size.bytes(),
+        }
+    }
+
     /// The padding, if this is RSA. A public key does not show it.
     pub fn padding(self) -> Option<Padding> {
         match self {
@@ -50,11 +65,28 @@ impl Algorithm {
     }
 }
 
+impl Curve {
+    /// The length of a coordinate, and of r or s.
+    pub fn bytes(self) -> usize {
+        match self {
+            Self::P256 | Self::Secp256k1 => 32,
+            Self::P384 => 48,
+        }
+    }
+}
+
 impl RsaSize {
     /// The number of bits.
     pub fn bits(self) -> u64 {
+        8 * self.bytes() as u64
+    }
+
+    /// The length of the modulus.
+    pub fn bytes(self) -> usize {
         match self {
-            Self::Bits3072 => 3072,
+            Self::Bits2048 => 256,
+            Self::Bits3072 => 384,
+            Self::Bits4096 => 512,
         }
     }
 }

@@ -1,5 +1,5 @@
 //! The exact scheme and purpose of a key in an HSM. [`HsmScheme`] and [`Purpose`] cannot get new variants, so each newer
-//! value has one of them as its category, which is what older clients see.
+//! value has one of them as its category.
 
 use crate::base::algorithm::{Algorithm, Curve, Padding, RsaSize};
 use crate::base::described::described;
@@ -66,6 +66,47 @@ described! {
             jose: "RS256",
             algorithm: Algorithm::Rsa(RsaSize::Bits3072, Padding::Pkcs1),
         },
+        /// A message is hashed with SHA-384. A raw digest may also be one of SHA-256.
+        EcdsaP384 => SchemeSpec {
+            name: "ecdsa-p384",
+            number: 6,
+            since: Edition::Four,
+            category: HsmScheme::EcdsaP256,
+            jose: "ES384",
+            algorithm: Algorithm::Ecdsa(Curve::P384),
+        },
+        Rsa2048 => SchemeSpec {
+            name: "rsa-2048",
+            number: 7,
+            since: Edition::Four,
+            category: HsmScheme::Rsa3072,
+            jose: "PS256",
+            algorithm: Algorithm::Rsa(RsaSize::Bits2048, Padding::Pss),
+        },
+        Rsa2048Pkcs1 => SchemeSpec {
+            name: "rsa-2048-pkcs1",
+            number: 8,
+            since: Edition::Four,
+            category: HsmScheme::Rsa3072,
+            jose: "RS256",
+            algorithm: Algorithm::Rsa(RsaSize::Bits2048, Padding::Pkcs1),
+        },
+        Rsa4096 => SchemeSpec {
+            name: "rsa-4096",
+            number: 9,
+            since: Edition::Four,
+            category: HsmScheme::Rsa3072,
+            jose: "PS256",
+            algorithm: Algorithm::Rsa(RsaSize::Bits4096, Padding::Pss),
+        },
+        Rsa4096Pkcs1 => SchemeSpec {
+            name: "rsa-4096-pkcs1",
+            number: 10,
+            since: Edition::Four,
+            category: HsmScheme::Rsa3072,
+            jose: "RS256",
+            algorithm: Algorithm::Rsa(RsaSize::Bits4096, Padding::Pkcs1),
+        },
     }
 }
 
@@ -100,9 +141,18 @@ described! {
 }
 
 impl ExactHsmScheme {
-    /// The scheme that older clients see.
+    /// The most similar [`HsmScheme`]. Its curve or size may differ, so never use it to decide what a key is.
     pub fn category(self) -> HsmScheme {
         self.spec().category
+    }
+
+    /// Whether its public keys are those of its category. Only then can [`crate::PublicKey`] hold them, and only then do
+    /// older clients see the category.
+    pub fn fits_category(self) -> bool {
+        match (self.algorithm(), Self::from(self.category()).algorithm()) {
+            (Algorithm::Rsa(size, _), Algorithm::Rsa(category_size, _)) => size == category_size,
+            (own, category) => own == category,
+        }
     }
 
     /// How its keys sign. This is not part of the SDK, because [`Algorithm`] gains variants.
@@ -121,7 +171,8 @@ impl ExactHsmScheme {
     /// # Errors
     /// [`UnknownWord`] for any other text.
     pub fn parse(s: &str) -> Result<Self, UnknownWord> {
-        let allowed = "ecdsa-p256, ecdsa-secp256k1, ed25519, rsa-3072, rsa-3072-pkcs1";
+        let allowed = "ecdsa-p256, ecdsa-p384, ecdsa-secp256k1, ed25519, rsa-2048, rsa-2048-pkcs1, rsa-3072, \
+                       rsa-3072-pkcs1, rsa-4096, rsa-4096-pkcs1";
         let found = Self::ALL.iter().copied().find(|scheme| scheme.as_str() == s);
         found.ok_or_else(|| UnknownWord { what: "scheme of an HSM key", given: s.into(), allowed })
     }
@@ -152,6 +203,7 @@ impl ExactHsmScheme {
             Algorithm::Ecdsa(Curve::P256 | Curve::Secp256k1) | Algorithm::Ed25519 | Algorithm::Rsa(_, Padding::Pss) => {
                 bytes == 32
             }
+            Algorithm::Ecdsa(Curve::P384) => matches!(bytes, 32 | 48),
             Algorithm::Rsa(_, Padding::Pkcs1) => matches!(bytes, 32 | 48 | 64),
         }
     }
@@ -198,7 +250,7 @@ impl ExactPurpose {
         match self {
             Self::Transaction | Self::Message | Self::Raw => true,
             Self::Jwt => match scheme.algorithm() {
-                Algorithm::Ecdsa(Curve::P256) | Algorithm::Rsa(..) => true,
+                Algorithm::Ecdsa(Curve::P256 | Curve::P384) | Algorithm::Rsa(..) => true,
                 Algorithm::Ecdsa(Curve::Secp256k1) | Algorithm::Ed25519 => false,
             },
             Self::Wrap | Self::Tokenize => false,

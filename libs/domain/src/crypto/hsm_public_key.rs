@@ -1,45 +1,45 @@
 //! A public key together with its exact scheme. The SubjectPublicKeyInfo of an RSA key does not name its padding.
-//!
-//! [`PublicKey`] cannot get new variants, so code that handles HSM keys uses only the methods of [`ExactPublicKey`].
 
-use crate::base::algorithm::{Algorithm, Curve, Padding, RsaSize};
+use crate::base::algorithm::{Algorithm, Curve, Padding};
 use crate::base::digest::Digest;
 use crate::base::exact_scheme::ExactHsmScheme;
 use crate::base::scheme::HsmScheme;
 use crate::crypto::dsse::BadSignature;
-use crate::crypto::spki::{BadPublicKey, Parts, PublicKey, low_s};
-use rsa::Pkcs1v15Sign;
-use rsa::sha2::{Sha256, Sha384, Sha512};
+use crate::crypto::ecdsa_p384;
+use crate::crypto::spki::{self, BadPublicKey, Parts, PublicKey, low_s};
+use rsa::sha2::{Digest as _, Sha256, Sha384, Sha512};
 use rsa::traits::PublicKeyParts as _;
+use rsa::{Pkcs1v15Sign, Pss, RsaPublicKey};
 
 /// A public key that accepts the signatures of exactly one scheme.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ExactPublicKey {
-    key: PublicKey,
+pub struct HsmPublicKey {
+    key: Key,
     scheme: ExactHsmScheme,
 }
 
-impl ExactPublicKey {
-    /// Combines a key and its scheme.
-    ///
-    /// # Errors
-    /// [`BadPublicKey`] if the scheme has another kind of key.
-    pub fn new(key: PublicKey, scheme: ExactHsmScheme) -> Result<Self, BadPublicKey> {
-        let fits = match scheme.algorithm() {
-            Algorithm::Ecdsa(Curve::P256) => matches!(key, PublicKey::P256(_)),
-            Algorithm::Ecdsa(Curve::Secp256k1) => matches!(key, PublicKey::Secp256k1(_)),
-            Algorithm::Ed25519 => matches!(key, PublicKey::Ed25519(_)),
-            Algorithm::Rsa(RsaSize::Bits3072, _) => matches!(key, PublicKey::Rsa3072(_)),
-        };
-        if fits { Ok(Self { key, scheme }) } else { Err(BadPublicKey) }
-    }
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Key {
+    /// P-256, secp256k1 or Ed25519.
+    Curve256(PublicKey),
+    P384(ecdsa_p384::Point),
+    Rsa(Box<RsaPublicKey>),
+}
 
+impl HsmPublicKey {
     /// Reads a key from its raw bytes: an uncompressed point, the 32 bytes of Ed25519, or the RSA modulus.
     ///
     /// # Errors
     /// [`BadPublicKey`] unless they are a valid key of this scheme.
     pub fn from_key(scheme: ExactHsmScheme, bytes: &[u8]) -> Result<Self, BadPublicKey> {
-        Self::new(PublicKey::from_key(scheme.category(), bytes)?, scheme)
+        let key = match scheme.algorithm() {
+            Algorithm::Ecdsa(Curve::P256 | Curve::Secp256k1) | Algorithm::Ed25519 => {
+                Key::Curve256(PublicKey::from_key(scheme.category(), bytes)?)
+            }
+            Algorithm::Ecdsa(Curve::P384) => Key::P384(ecdsa_p384::Point::new(bytes)?),
+            Algorithm::Rsa(size, _) => Key::Rsa(spki::rsa_key(bytes, size.bytes())?),
+        };
+        Ok(Self { key, scheme })
     }
 
     /// Reads DER in the one encoding that [`Self::to_spki`] writes.
@@ -47,25 +47,23 @@ impl ExactPublicKey {
     /// # Errors
     /// [`BadPublicKey`] unless it is a valid key of this scheme.
     pub fn from_spki(scheme: ExactHsmScheme, der: &[u8]) -> Result<Self, BadPublicKey> {
-        Self::new(PublicKey::from_spki(der)?, scheme)
+        let bytes = match scheme.algorithm() {
+            Algorithm::Ecdsa(Curve::P256) => der.strip_prefix(&spki::P256_HEADER),
+            Algorithm::Ecdsa(Curve::P384) => der.strip_prefix(&ecdsa_p384::SPKI_HEADER),
+            Algorithm::Ecdsa(Curve::Secp256k1) => der.strip_prefix(&spki::SECP256K1_HEADER),
+            Algorithm::Ed25519 => der.strip_prefix(&spki::ED25519_HEADER),
+            Algorithm::Rsa(size, _) => spki::rsa_modulus(der, size.bytes()),
+        };
+        Self::from_key(scheme, bytes.ok_or(BadPublicKey)?)
     }
 
-    /// Like [`Self::candidates`], for a key in DER.
+    /// The key under each scheme that it could have. This is for checking a signature without the key's record.
     ///
     /// # Errors
     /// [`BadPublicKey`] unless it is a valid key of some scheme.
     pub fn candidates_from_spki(der: &[u8]) -> Result<Vec<Self>, BadPublicKey> {
-        Ok(Self::candidates(&PublicKey::from_spki(der)?).collect())
-    }
-
-    /// The key under each scheme that it could have. This is for checking a signature without the key's record.
-    pub fn candidates(key: &PublicKey) -> impl Iterator<Item = Self> {
-        ExactHsmScheme::ALL.iter().filter_map(|scheme| Self::new(key.clone(), *scheme).ok())
-    }
-
-    /// The key alone. Its own [`PublicKey::verify`] assumes PSS for every RSA key.
-    pub fn key(&self) -> &PublicKey {
-        &self.key
+        let keys: Vec<_> = ExactHsmScheme::ALL.iter().filter_map(|scheme| Self::from_spki(*scheme, der).ok()).collect();
+        if keys.is_empty() { Err(BadPublicKey) } else { Ok(keys) }
     }
 
     /// The scheme.
@@ -75,27 +73,37 @@ impl ExactPublicKey {
 
     /// SubjectPublicKeyInfo in DER.
     pub fn to_spki(&self) -> Vec<u8> {
-        self.key.to_spki()
+        match &self.key {
+            Key::Curve256(key) => key.to_spki(),
+            Key::P384(point) => point.to_spki(),
+            Key::Rsa(key) => spki::rsa_spki(&key.n().to_bytes_be()),
+        }
     }
 
     /// SubjectPublicKeyInfo as PEM.
     pub fn to_pem(&self) -> String {
-        self.key.to_pem()
+        spki::pem(&self.to_spki())
     }
 
     /// Its parts.
     pub fn parts(&self) -> Parts {
-        self.key.parts()
+        match &self.key {
+            Key::Curve256(key) => key.parts(),
+            Key::P384(point) => point.parts(),
+            Key::Rsa(key) => Parts::Rsa { n: key.n().to_bytes_be(), e: key.e().to_bytes_be() },
+        }
     }
 
     /// The 33 compressed bytes of a secp256k1 key.
     pub fn secp256k1_compressed(&self) -> Option<Vec<u8>> {
-        self.key.secp256k1_compressed()
+        let Key::Curve256(key) = &self.key else { return None };
+        key.secp256k1_compressed()
     }
 
     /// Returns the recovery ID (0 or 1) that recovers this key from a secp256k1 signature. `None` for other keys.
     pub fn recovery_id(&self, digest: &[u8; 32], signature: &[u8]) -> Option<u8> {
-        self.key.recovery_id(digest, signature)
+        let Key::Curve256(key) = &self.key else { return None };
+        key.recovery_id(digest, signature)
     }
 
     /// Checks a signature over a digest, or for Ed25519 over the message. An ECDSA signature is r and s, with a low s.
@@ -103,16 +111,22 @@ impl ExactPublicKey {
     /// # Errors
     /// [`BadSignature`].
     pub fn verify(&self, to_sign: &[u8], signature: &[u8]) -> Result<(), BadSignature> {
-        match (&self.key, self.scheme.algorithm().padding()) {
-            (PublicKey::Rsa3072(key), Some(Padding::Pkcs1)) => {
-                let padding = pkcs1_padding(to_sign).filter(|_| signature.len() == key.size()).ok_or(BadSignature)?;
-                key.verify(padding, to_sign, signature).map_err(|_| BadSignature)
+        match &self.key {
+            Key::Curve256(key) => key.verify(to_sign, signature),
+            _ if !self.scheme.signs_digest_of(to_sign.len()) => Err(BadSignature),
+            Key::P384(point) => point.verify(to_sign, signature),
+            Key::Rsa(key) if signature.len() != key.size() => Err(BadSignature),
+            Key::Rsa(key) => {
+                let outcome = match self.scheme.algorithm().padding().ok_or(BadSignature)? {
+                    Padding::Pkcs1 => key.verify(pkcs1_padding(to_sign).ok_or(BadSignature)?, to_sign, signature),
+                    Padding::Pss => key.verify(Pss::new_with_salt::<Sha256>(32), to_sign, signature),
+                };
+                outcome.map_err(|_| BadSignature)
             }
-            (key, _) => key.verify(to_sign, signature),
         }
     }
 
-    /// Checks a signature over a message, which every scheme but Ed25519 hashes with SHA-256.
+    /// Checks a signature over a message, which is hashed as in [`ExactHsmScheme::signing_input`].
     ///
     /// # Errors
     /// [`BadSignature`].
@@ -122,21 +136,23 @@ impl ExactPublicKey {
 }
 
 impl ExactHsmScheme {
-    /// The bytes that a key signs for a message: its digest, or for Ed25519 the message itself.
+    /// The bytes that a key signs for a message: its SHA-256, for P-384 its SHA-384, and for Ed25519 the message itself.
     pub fn signing_input(self, message: &[u8]) -> Vec<u8> {
         match self.algorithm() {
             Algorithm::Ecdsa(Curve::P256 | Curve::Secp256k1) | Algorithm::Rsa(..) => Digest::of(message).0.to_vec(),
+            Algorithm::Ecdsa(Curve::P384) => Sha384::digest(message).to_vec(),
             Algorithm::Ed25519 => message.to_vec(),
         }
     }
 
-    /// Converts a signature to the one form that [`ExactPublicKey::verify`] accepts, which for ECDSA has a low s.
+    /// Converts a signature to the one form that [`HsmPublicKey::verify`] accepts, which for ECDSA has a low s.
     ///
     /// # Errors
     /// [`BadSignature`] if r or s of an ECDSA signature is not a valid scalar of the curve.
     pub fn normalize(self, signature: &[u8]) -> Result<Vec<u8>, BadSignature> {
         match self.algorithm() {
             Algorithm::Ecdsa(Curve::P256) => low_s(HsmScheme::EcdsaP256, signature),
+            Algorithm::Ecdsa(Curve::P384) => ecdsa_p384::low_s(signature),
             Algorithm::Ecdsa(Curve::Secp256k1) => low_s(HsmScheme::EcdsaSecp256k1, signature),
             Algorithm::Ed25519 | Algorithm::Rsa(..) => Ok(signature.to_vec()),
         }
@@ -144,9 +160,13 @@ impl ExactHsmScheme {
 }
 
 /// An RSA key gets PSS, the padding of [`HsmScheme::Rsa3072`].
-impl From<PublicKey> for ExactPublicKey {
+impl From<PublicKey> for HsmPublicKey {
     fn from(key: PublicKey) -> Self {
-        Self { scheme: key.scheme().into(), key }
+        let scheme = key.scheme().into();
+        match key {
+            PublicKey::Rsa3072(key) => Self { key: Key::Rsa(key), scheme },
+            key => Self { key: Key::Curve256(key), scheme },
+        }
     }
 }
 

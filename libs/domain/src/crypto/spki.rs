@@ -1,7 +1,7 @@
 //! Public keys in the standard encoding (SubjectPublicKeyInfo, DER), and the check of their signatures.
 //!
 //! Each scheme has one accepted encoding, with fixed bytes around the key. Every key therefore has a unique
-//! representation, and parsing is unambiguous. EC points are uncompressed (RFC 5480), RSA has 3072 bits and exponent
+//! representation, and parsing is unambiguous. EC points are uncompressed (RFC 5480), RSA has the exponent
 //! 65537 (RFC 3279), and Ed25519 follows RFC 8410.
 
 use crate::base::scheme::HsmScheme;
@@ -12,25 +12,23 @@ use k256::ecdsa::signature::hazmat::PrehashVerifier as _;
 use rsa::traits::PublicKeyParts as _;
 
 /// `SEQUENCE { SEQUENCE { id-ecPublicKey, prime256v1 }, BIT STRING` of 65 bytes.
-const P256_HEADER: [u8; 26] = [
+pub(super) const P256_HEADER: [u8; 26] = [
     0x30, 0x59, 0x30, 0x13, 0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01, 0x06, 0x08, 0x2a, 0x86, 0x48, 0xce,
     0x3d, 0x03, 0x01, 0x07, 0x03, 0x42, 0x00,
 ];
 
 /// `SEQUENCE { SEQUENCE { id-ecPublicKey, secp256k1 }, BIT STRING` of 65 bytes.
-const SECP256K1_HEADER: [u8; 23] = [
+pub(super) const SECP256K1_HEADER: [u8; 23] = [
     0x30, 0x56, 0x30, 0x10, 0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01, 0x06, 0x05, 0x2b, 0x81, 0x04, 0x00,
     0x0a, 0x03, 0x42, 0x00,
 ];
 
 /// `SEQUENCE { SEQUENCE { id-Ed25519 }, BIT STRING` of 32 bytes.
-const ED25519_HEADER: [u8; 12] = [0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x03, 0x21, 0x00];
+pub(super) const ED25519_HEADER: [u8; 12] = [0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x03, 0x21, 0x00];
 
-/// `SEQUENCE { SEQUENCE { rsaEncryption, NULL }, BIT STRING { SEQUENCE { INTEGER` of 3072 bits, the highest set.
-const RSA3072_HEADER: [u8; 33] = [
-    0x30, 0x82, 0x01, 0xa2, 0x30, 0x0d, 0x06, 0x09, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01, 0x01, 0x05, 0x00,
-    0x03, 0x82, 0x01, 0x8f, 0x00, 0x30, 0x82, 0x01, 0x8a, 0x02, 0x82, 0x01, 0x81, 0x00,
-];
+/// `SEQUENCE { rsaEncryption, NULL }`.
+const RSA_ALGORITHM: [u8; 15] =
+    [0x30, 0x0d, 0x06, 0x09, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01, 0x01, 0x05, 0x00];
 
 /// `INTEGER 65537`, after the modulus.
 const RSA_EXPONENT: [u8; 5] = [0x02, 0x03, 0x01, 0x00, 0x01];
@@ -54,7 +52,7 @@ pub enum PublicKey {
 /// The parts of a public key, for formats that name them (JWK).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Parts {
-    /// Coordinates of a point of P-256 or secp256k1, 32 bytes each.
+    /// Coordinates of a point: 32 bytes each, or 48 for P-384.
     Point {
         /// x
         x: Vec<u8>,
@@ -65,7 +63,7 @@ pub enum Parts {
     Ed25519([u8; 32]),
     /// An RSA modulus and exponent, big-endian.
     Rsa {
-        /// Modulus, 384 bytes.
+        /// Modulus, without leading zeros.
         n: Vec<u8>,
         /// Exponent, 3 bytes.
         e: Vec<u8>,
@@ -74,7 +72,7 @@ pub enum Parts {
 
 /// Bytes that are not a public key of a supported scheme.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the bytes are not a canonically encoded P-256, secp256k1, Ed25519 or RSA-3072 public key")]
+#[error("the bytes are not a canonically encoded public key of a supported scheme")]
 pub struct BadPublicKey;
 
 impl PublicKey {
@@ -91,7 +89,7 @@ impl PublicKey {
         } else if let Some(key) = der.strip_prefix(&ED25519_HEADER) {
             Self::from_key(HsmScheme::Ed25519, key)
         } else {
-            let modulus = der.strip_prefix(&RSA3072_HEADER).and_then(|rest| rest.strip_suffix(&RSA_EXPONENT));
+            let modulus = rsa_modulus(der, RSA3072_BYTES);
             Self::from_key(HsmScheme::Rsa3072, modulus.ok_or(BadPublicKey)?)
         }
     }
@@ -115,16 +113,7 @@ impl PublicKey {
                 Ok(crate::crypto::dsse::VerifyingKey::Ed25519(key)) => Self::Ed25519(key),
                 _ => return Err(BadPublicKey),
             },
-            HsmScheme::Rsa3072 => {
-                let has_3072_bits = bytes.len() == RSA3072_BYTES && bytes.first().is_some_and(|b| b & 0x80 != 0);
-                let odd = bytes.last().is_some_and(|b| b & 1 == 1);
-                let modulus = rsa::BigUint::from_bytes_be(bytes);
-                let key = rsa::RsaPublicKey::new(modulus, rsa::BigUint::from(65_537_u32)).map_err(|_| BadPublicKey)?;
-                if !has_3072_bits || !odd {
-                    return Err(BadPublicKey);
-                }
-                Self::Rsa3072(Box::new(key))
-            }
+            HsmScheme::Rsa3072 => Self::Rsa3072(rsa_key(bytes, RSA3072_BYTES)?),
         };
         Ok(key)
     }
@@ -156,20 +145,13 @@ impl PublicKey {
             (Self::P256(_), Parts::Point { x, y }) => [&P256_HEADER[..], &[4], &x, &y].concat(),
             (_, Parts::Point { x, y }) => [&SECP256K1_HEADER[..], &[4], &x, &y].concat(),
             (_, Parts::Ed25519(key)) => [&ED25519_HEADER[..], &key].concat(),
-            (_, Parts::Rsa { n, .. }) => [&RSA3072_HEADER[..], &n, &RSA_EXPONENT].concat(),
+            (_, Parts::Rsa { n, .. }) => rsa_spki(&n),
         }
     }
 
     /// SubjectPublicKeyInfo as PEM (RFC 7468): lines of 64 characters.
     pub fn to_pem(&self) -> String {
-        let mut text = String::from("-----BEGIN PUBLIC KEY-----\n");
-        for (i, c) in BASE64_STANDARD.encode(self.to_spki()).chars().enumerate() {
-            if i > 0 && i % 64 == 0 {
-                text.push('\n');
-            }
-            text.push(c);
-        }
-        text + "\n-----END PUBLIC KEY-----\n"
+        pem(&self.to_spki())
     }
 
     /// Its parts.
@@ -230,6 +212,48 @@ impl PublicKey {
         let id = k256::ecdsa::RecoveryId::trial_recovery_from_prehash(key, digest, &signature).ok()?;
         Some(id.to_byte())
     }
+}
+
+/// The key with exponent 65537 and this modulus, which must be odd and fill `length` bytes to the highest bit.
+pub(super) fn rsa_key(modulus: &[u8], length: usize) -> Result<Box<rsa::RsaPublicKey>, BadPublicKey> {
+    let has_size = modulus.len() == length && modulus.first().is_some_and(|b| b & 0x80 != 0);
+    let is_odd = modulus.last().is_some_and(|b| b & 1 == 1);
+    if !has_size || !is_odd {
+        return Err(BadPublicKey);
+    }
+    let key = rsa::RsaPublicKey::new(rsa::BigUint::from_bytes_be(modulus), rsa::BigUint::from(65_537_u32));
+    key.map(Box::new).map_err(|_| BadPublicKey)
+}
+
+/// The SubjectPublicKeyInfo of an RSA modulus whose highest bit is set.
+pub(super) fn rsa_spki(modulus: &[u8]) -> Vec<u8> {
+    const INTEGER: u8 = 0x02;
+    const BIT_STRING: u8 = 0x03;
+    const SEQUENCE: u8 = 0x30;
+    // With a modulus of 2048 bits or more, every length takes two bytes.
+    let element = |tag: u8, first: &[u8], second: &[u8]| {
+        let [.., high, low] = (first.len() + second.len()).to_be_bytes();
+        [&[tag, 0x82, high, low], first, second].concat()
+    };
+    let key = element(SEQUENCE, &element(INTEGER, &[0], modulus), &RSA_EXPONENT);
+    element(SEQUENCE, &RSA_ALGORITHM, &element(BIT_STRING, &[0], &key))
+}
+
+/// The inverse of [`rsa_spki`], for a modulus of `length` bytes.
+pub(super) fn rsa_modulus(der: &[u8], length: usize) -> Option<&[u8]> {
+    let modulus = der.strip_suffix(&RSA_EXPONENT)?.rchunks_exact(length).next()?;
+    (rsa_spki(modulus) == der).then_some(modulus)
+}
+
+pub(super) fn pem(spki: &[u8]) -> String {
+    let mut text = String::from("-----BEGIN PUBLIC KEY-----\n");
+    for (i, c) in BASE64_STANDARD.encode(spki).chars().enumerate() {
+        if i > 0 && i % 64 == 0 {
+            text.push('\n');
+        }
+        text.push(c);
+    }
+    text + "\n-----END PUBLIC KEY-----\n"
 }
 
 /// Length of a compressed point of secp256k1. Of the keys that signatures verify under, only those of threshold ECDSA

@@ -32,7 +32,7 @@ pub enum BadHsmKeySpec {
     #[error("a signing key cannot have the purpose `{0}`: use `transaction`, `message`, `raw` or `jwt`")]
     Purpose(ExactPurpose),
     /// The purpose is `jwt`, and the scheme signs no JWTs.
-    #[error("a key of scheme `{0}` cannot have the purpose `jwt`: use `ecdsa-p256`, `rsa-3072-pkcs1` or `rsa-3072`")]
+    #[error("a key of scheme `{0}` cannot have the purpose `jwt`: use `ecdsa-p256`, `ecdsa-p384` or an RSA scheme")]
     JwtScheme(ExactHsmScheme),
 }
 

@@ -5,13 +5,15 @@
 //! signing input is sent to the key's home node beside the intent, and must yield exactly the same content.
 
 mod build;
+mod header;
 mod json;
 mod parse;
 
 pub use build::{signing_input, token};
+pub use header::JwtHeader;
 
 use crate::base::coded_text::{Coded, Phrase, phrase};
-use crate::base::digest::Digest;
+use crate::base::exact_scheme::ExactHsmScheme;
 use crate::facts::JwtFacts;
 use crate::request::intent::decode_canonical;
 use prost::Message as _;
@@ -22,7 +24,7 @@ use tally_formats::JwtBody;
 pub const SIGNING_INPUT_MAX_BYTES: usize = 16 * 1024;
 
 /// The algorithms that sign JWTs.
-pub const ALGORITHMS: [&str; 3] = ["ES256", "RS256", "PS256"];
+pub const ALGORITHMS: [&str; 4] = ["ES256", "ES384", "RS256", "PS256"];
 
 /// Longest `iss`, `sub`, audience, `typ` or `kid`. It fits a URL or a SPIFFE ID, and bounds what is logged.
 const TEXT_MAX_BYTES: usize = 512;
@@ -45,7 +47,7 @@ const CHECKED_CLAIMS: [&str; 6] = ["iss", "aud", "sub", "iat", "exp", "jti"];
 #[error("{0}")]
 pub struct BadJwt(pub Phrase);
 
-const BAD_ALGORITHM: BadJwt = BadJwt(phrase!("jwt.algorithm", "`alg` must be ES256, RS256 or PS256"));
+const BAD_ALGORITHM: BadJwt = BadJwt(phrase!("jwt.algorithm", "`alg` must be ES256, ES384, RS256 or PS256"));
 const BAD_TEXT: BadJwt = BadJwt(phrase!(
     "jwt.text",
     "`iss`, `sub`, `typ` and `kid` must be strings of 1 to 512 bytes without control characters"
@@ -66,8 +68,8 @@ pub struct JwtContent {
     pub algorithm: &'static str,
     /// The facts for rules and approvers.
     pub facts: JwtFacts,
-    /// The SHA-256 of the signing input, which is what the key signs.
-    pub digest: Digest,
+    /// The SHA-256 of the signing input, or for ES384 its SHA-384. This is what the key signs.
+    pub digest: Vec<u8>,
 }
 
 impl JwtContent {
@@ -75,7 +77,7 @@ impl JwtContent {
     pub fn to_bytes(&self) -> Vec<u8> {
         let JwtFacts { token_type, issuer, audiences, subject, issued_at, expires_at, claims } = self.facts.clone();
         let algorithm = self.algorithm.into();
-        let digest = self.digest.0.to_vec();
+        let digest = self.digest.clone();
         JwtBody { algorithm, r#type: token_type, issuer, audiences, subject, issued_at, expires_at, claims, digest }
             .encode_to_vec()
     }
@@ -86,7 +88,7 @@ impl JwtContent {
     /// [`BadJwt`] for any other bytes, and for facts that no accepted token has.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadJwt> {
         let malformed =
-            BadJwt(phrase!("jwt.malformed", "the content must be a canonical JwtBody with a digest of 32 bytes"));
+            BadJwt(phrase!("jwt.malformed", "the content must be a canonical JwtBody with a digest that fits `alg`"));
         let JwtBody {
             algorithm,
             r#type: token_type,
@@ -99,10 +101,13 @@ impl JwtContent {
             digest,
         } = decode_canonical(bytes).map_err(|_| malformed)?;
         let facts = JwtFacts { token_type, issuer, audiences, subject, issued_at, expires_at, claims };
-        Self::new(&algorithm, facts, Digest::from_slice(&digest).ok_or(malformed)?)
+        if digest.len() != hash(&algorithm, &[])?.len() {
+            return Err(malformed);
+        }
+        Self::new(&algorithm, facts, digest)
     }
 
-    fn new(algorithm: &str, facts: JwtFacts, digest: Digest) -> Result<Self, BadJwt> {
+    fn new(algorithm: &str, facts: JwtFacts, digest: Vec<u8>) -> Result<Self, BadJwt> {
         let algorithm = ALGORITHMS.into_iter().find(|known| *known == algorithm).ok_or(BAD_ALGORITHM)?;
         if ![&facts.token_type, &facts.issuer, &facts.subject].into_iter().all(|text| text.is_empty() || is_text(text))
         {
@@ -117,6 +122,12 @@ impl JwtContent {
         check_names(&facts.claims)?;
         Ok(Self { algorithm, facts, digest })
     }
+}
+
+/// Hashes a signing input as the schemes with this `alg` do.
+fn hash(algorithm: &str, input: &[u8]) -> Result<Vec<u8>, BadJwt> {
+    let scheme = ExactHsmScheme::ALL.iter().find(|scheme| scheme.jose_algorithm() == algorithm);
+    Ok(scheme.filter(|_| ALGORITHMS.contains(&algorithm)).ok_or(BAD_ALGORITHM)?.signing_input(input))
 }
 
 fn is_text(text: &str) -> bool {

@@ -270,7 +270,8 @@ fn key_attribute(form: Form, text: &str, edition: Edition) -> (bool, &'static st
             Scheme::parse(text).is_ok() || ExactHsmScheme::parse(text).is_ok_and(|scheme| scheme.since() <= edition),
             "scheme",
             "the schemes are `ecdsa-secp256k1`, `ed25519`, `schnorr-secp256k1-taproot`, and in an HSM `ecdsa-p256`, \
-             `rsa-3072` and, from edition 3, `rsa-3072-pkcs1` too",
+             `rsa-3072`, from edition 3 `rsa-3072-pkcs1`, and from edition 4 `ecdsa-p384`, `rsa-2048`, \
+             `rsa-2048-pkcs1`, `rsa-4096` and `rsa-4096-pkcs1` too",
         ),
         _ => (
             ExactPurpose::parse(text).is_ok_and(|purpose| {

@@ -278,7 +278,7 @@ fn other_content() -> Vec<Sample> {
                 expires_at: number(&jwt["expiresAt"]),
                 claims: texts("claims"),
             };
-            let content = JwtContent { algorithm: "ES256", facts, digest: digest(&jwt["digest"]) };
+            let content = JwtContent { algorithm: "ES256", facts, digest: digest(&jwt["digest"]).0.into() };
             Some(Content::new(PayloadKind::Jwt, content.to_bytes()))
         }),
     ]

@@ -58,7 +58,7 @@ pub(super) fn digest_in_votes(kind: KeyKind, signatures: &[LoggedSignature]) -> 
     Some(voted_digest(&digests.collect::<Option<Vec<_>>>()?))
 }
 
-/// Verifies a signature as ECDSA over the 32-byte digest with low s, RSA with either padding over the digest, Ed25519
+/// Verifies a signature as ECDSA over the digest with low s, RSA with either padding over the digest, Ed25519
 /// over the message, or BIP-340 over the digest. For BIP-340, the Merkle root of the output's scripts may follow the
 /// digest. The public key's length selects the scheme, except between Ed25519 and BIP-340. No signature is valid under
 /// both.
@@ -115,7 +115,9 @@ fn digest_for_hsm_key(public_key: &[u8], to_sign: &[u8]) -> Option<Digest> {
     match HsmPublicKey::candidates_from_spki(public_key).ok()?.first()?.scheme().algorithm() {
         Algorithm::Ed25519 => Some(Digest::of(to_sign)),
         Algorithm::Ecdsa(Curve::P256 | Curve::Secp256k1) => Digest::from_slice(to_sign),
-        Algorithm::Rsa(..) => Some(Digest::from_slice(to_sign).unwrap_or_else(|| Digest::of(to_sign))),
+        Algorithm::Ecdsa(Curve::P384) | Algorithm::Rsa(..) => {
+            Some(Digest::from_slice(to_sign).unwrap_or_else(|| Digest::of(to_sign)))
+        }
     }
 }
 
@@ -253,7 +255,8 @@ mod tests {
             request_id: RequestId([1; 16]),
             purpose: ExactPurpose::Raw,
             home: NodeName::parse("node-1").unwrap(),
-            material: Material::Signing(HsmPublicKey::new(key.clone(), scheme).unwrap()),
+            material: Material::Signing(HsmPublicKey::from_spki(scheme, &key.to_spki()).unwrap()),
+            imported: false,
         };
         let is_accepted = |modulus: &[u8], scheme, to_sign: &[u8], signature: &[u8]| {
             let key = PublicKey::from_key(HsmScheme::Rsa3072, modulus.strip_prefix(&[0]).unwrap()).unwrap();

@@ -16,7 +16,7 @@ use tally_domain::{DerivationPath, Network, Purpose, Reason, Scheme};
 pub async fn bitcoin(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let (btc, _) = create_threshold_key(client, "btc", Scheme::EcdsaSecp256k1, Purpose::Transaction).await?;
-    let wallet = wallet(&btc, &DerivationPath::default())?;
+    let wallet = wallet(&btc.clone().into(), &DerivationPath::default())?;
     let pay = |change| -> anyhow::Result<_> {
         let psbt = samples::psbt(&wallet, 0, 2, [1_000_000, 6_000_000], change)?;
         Ok(client.sign_intent(RequestParams::sign_psbt(btc.name.clone(), Network::Bitcoin, psbt))?)
@@ -49,7 +49,7 @@ pub async fn bitcoin(tour: &Tour) -> StepReport {
 pub async fn solana(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let (sol, _) = create_threshold_key(client, "sol", Scheme::Ed25519, Purpose::Transaction).await?;
-    let transaction = samples::usdc_transfer(&wallet(&sol, &DerivationPath::default())?, 2_500)?;
+    let transaction = samples::usdc_transfer(&wallet(&sol.clone().into(), &DerivationPath::default())?, 2_500)?;
     let content = SolanaTransaction { transaction, ..SolanaTransaction::default() };
     let intent =
         client.sign_intent(RequestParams::sign_solana(sol.name, Network::Solana, &content).valid_for(VALID_MS))?;

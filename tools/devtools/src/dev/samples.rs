@@ -44,7 +44,7 @@ pub struct Samples {
 impl Samples {
     /// Runs the command.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
-        let key = profile.client()?.key(&self.key).await?;
+        let key = profile.client()?.exact_key(&self.key).await?.key;
         let wallet = wallet(&key, &DerivationPath::default())?;
         let as_json = |all: Vec<(_, Value)>| all.into_iter().map(|(name, tx)| (name, format!("{tx:#}"))).collect();
         let as_base64 = |all: [(_, Vec<u8>); 2]| all.map(|(name, bytes)| (name, BASE64_STANDARD.encode(bytes))).into();

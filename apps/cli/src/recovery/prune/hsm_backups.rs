@@ -97,7 +97,7 @@ impl HsmBackups {
             .iter()
             .filter(|name| self.complete_keys.get(*name).is_none_or(|created_at| *created_at < old.created_at))
         {
-            let key = client.key(name).await;
+            let key = client.exact_key(name).await.map(|details| details.key);
             if !key.is_ok_and(|key| matches!(key.state.as_str(), "retired" | "destroying" | "destroyed")) {
                 return false;
             }

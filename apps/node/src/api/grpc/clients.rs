@@ -229,6 +229,7 @@ impl ClientApi {
         let threshold = self.0.keys.all();
         let mut hsm_keys = self.0.hsm_keys.all();
         hsm_keys.retain(|key_entry| !key_entry.is_domain() && visibility.sees_tenant(Some(&key_entry.record.tenant)));
+        hsm_keys.retain(|key_entry| key::encode::is_readable(&key_entry.record, &request.get_ref().known_schemes));
         let threshold = threshold.iter().filter(|key_entry| visibility.sees_tenant(Some(&key_entry.record.tenant)));
         let threshold = threshold.filter(|key_entry| key_entry.has_final_addresses());
         let threshold = threshold.map(|key_entry| key::encode::key_to_proto(key_entry, None));

@@ -1,5 +1,6 @@
 //! Shows clients the requests of their tenant.
 
+use crate::features::key::encode::is_readable;
 use crate::net::wire;
 use crate::node::Node;
 use crate::pipeline::approval;
@@ -103,7 +104,7 @@ pub fn page(
     rows.truncate(fitting_count);
     let next_page_token =
         rows.last().filter(|_| is_page_full).map(|row| row.reserved_id.request.to_string()).unwrap_or_default();
-    let requests = rows.into_iter().filter_map(|row| list_item(node, client, row).transpose());
+    let requests = rows.into_iter().filter_map(|row| list_item(node, client, row, &params.known_schemes).transpose());
     Ok(v1::ListRequestsResponse { requests: requests.collect::<Result<_, _>>()?, next_page_token })
 }
 
@@ -115,15 +116,26 @@ pub fn page_size(params: &v1::ListRequestsRequest) -> u32 {
     }
 }
 
-/// A request as lists show it, if this node reports it.
+/// A request as lists show it, if this node reports it. It has no result if the client could not read that.
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
-pub fn list_item(node: &Node, client: &ClientId, row: RequestRow) -> Result<Option<v1::Request>, Refusal> {
+pub fn list_item(
+    node: &Node,
+    client: &ClientId,
+    row: RequestRow,
+    known_schemes: &[String],
+) -> Result<Option<v1::Request>, Refusal> {
     let tenant = row.reserved_id.tenant.clone();
-    is_reported_here(node, &row)
-        .then(|| approval::with_pending_state(node, view_for(client, node, row), &tenant))
-        .transpose()
+    if !is_reported_here(node, &row) {
+        return Ok(None);
+    }
+    let mut request = view_for(client, node, row);
+    let hsm_key = request.key.parse().ok().and_then(|name| node.hsm_keys.get(&name));
+    if hsm_key.is_some_and(|entry| !is_readable(&entry.record, known_schemes)) {
+        request.result = None;
+    }
+    approval::with_pending_state(node, request, &tenant).map(Some)
 }
 
 fn page_start(node: &Node, tenant: &Tenant, token: &str) -> Result<u64, Refusal> {

@@ -60,7 +60,12 @@ pub async fn requests(
     mut params: v1::SearchRequestsRequest,
 ) -> Result<v1::SearchRequestsResponse, Refusal> {
     let page_token = params.page_token.clone();
-    let list = v1::ListRequestsRequest { tenant: params.tenant.clone(), page_size: params.page_size, page_token };
+    let list = v1::ListRequestsRequest {
+        tenant: params.tenant.clone(),
+        page_size: params.page_size,
+        page_token,
+        known_schemes: std::mem::take(&mut params.known_schemes),
+    };
     if params.filter.as_ref().is_none_or(|filter| *filter == v1::RequestFilter::default()) {
         return plain_list(node, client, &list).await;
     }
@@ -79,7 +84,9 @@ pub async fn requests(
         let id = RequestId(found.id);
         let row = node.store.request(&client.tenant, &id)?;
         response.next_page_token = format!("{}/{id}", client.tenant);
-        if let Some(request) = row.map(|row| list_item(node, &client.id, row)).transpose()?.flatten() {
+        if let Some(request) =
+            row.map(|row| list_item(node, &client.id, row, &list.known_schemes)).transpose()?.flatten()
+        {
             bytes += request.encoded_len();
             response
                 .requests

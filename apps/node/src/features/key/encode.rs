@@ -62,7 +62,8 @@ pub fn hsm_key_to_proto(entry: &HsmKeyEntry) -> v1::Key {
         Material::Kek { check_value, .. } => (Vec::new(), String::new(), check_value.to_string()),
         Material::Tokens { .. } => (Vec::new(), String::new(), String::new()),
     };
-    let scheme = record.public_key().map_or(record.algorithm(), |key| key.scheme().category().as_str());
+    let fitting_scheme = record.public_key().map(HsmPublicKey::scheme).filter(|scheme| scheme.fits_category());
+    let scheme = fitting_scheme.map_or(record.algorithm(), |scheme| scheme.category().as_str());
     let purpose = record.purpose.category().as_str();
     let unless_same = |exact: &str, category: &str| if exact == category { String::new() } else { exact.to_owned() };
     v1::Key {
@@ -89,8 +90,15 @@ pub fn hsm_key_to_proto(entry: &HsmKeyEntry) -> v1::Key {
         not_backed_up_at: Vec::new(),
         network: String::new(),
         ceremony: String::new(),
-        imported: false,
+        imported: record.imported,
     }
+}
+
+/// Whether a client that names these schemes can read the key and its signatures. One that cannot would refuse a whole
+/// list.
+pub fn is_readable(record: &HsmKeyRecord, known_schemes: &[String]) -> bool {
+    let Some(scheme) = record.public_key().map(HsmPublicKey::scheme) else { return true };
+    scheme.fits_category() || known_schemes.iter().any(|known| known == scheme.as_str())
 }
 
 /// A KEK as clients see it. Only its home node knows the versions.

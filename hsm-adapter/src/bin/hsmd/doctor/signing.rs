@@ -7,8 +7,8 @@ use super::target::HsmUnderTest;
 use super::{Finding, Verdict, new_finding};
 use cryptoki::object::{Attribute, AttributeType, ObjectClass, ObjectHandle};
 use tally_domain::ExactHsmScheme;
-use tally_domain::algorithm::Padding;
-use tally_hsm_adapter::internals::{Fault, signing_keys};
+use tally_domain::algorithm::{Algorithm, Padding};
+use tally_hsm_adapter::internals::{Fault, signing_keys, supports_rsa};
 use tally_ports::hsm::ObjectId;
 
 /// Signatures per key: enough for both high and low s to appear.
@@ -45,6 +45,22 @@ pub fn identity(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
 pub fn scheme(target: &HsmUnderTest<'_>, scheme: ExactHsmScheme) -> Result<Vec<Finding>, Fault> {
     let (pair, id) = pair(target, scheme)?;
     check_signatures(target, pair, id, scheme)
+}
+
+/// Reports each RSA scheme as a node decides on it. No key is generated, because one of 4096 bits can take a minute.
+pub fn rsa_sizes(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
+    let mut findings = Vec::new();
+    for scheme in ExactHsmScheme::ALL {
+        let Algorithm::Rsa(size, padding) = scheme.algorithm() else { continue };
+        let is_offered =
+            target.call("C_GetMechanismInfo", |_| supports_rsa(target.context, target.slot, size, padding))?;
+        findings.push(match is_offered {
+            true => new_finding(Verdict::Ok, format!("the HSM's mechanisms cover {scheme}")),
+            false => new_finding(Verdict::NotOffered, format!("the HSM's mechanisms do not cover {scheme}"))
+                .with_advice("use another scheme with this HSM"),
+        });
+    }
+    Ok(findings)
 }
 
 /// Generates a key pair from the adapter's templates, but as session objects.

@@ -60,7 +60,7 @@ fn differing_field(intent: &Intent, request: &RequestKey, completion: &Completio
             signatures.iter().any(|logged| !logged.path.steps().starts_with(intent.path.steps())).then_some("path")
         }
         [only] if intent.payload_kind().is_ok_and(|kind| kind == PayloadKind::Jwt) => {
-            let is_requested = JwtContent::from_bytes(intent.payload()).is_ok_and(|jwt| only.to_sign == jwt.digest.0);
+            let is_requested = JwtContent::from_bytes(intent.payload()).is_ok_and(|jwt| only.to_sign == jwt.digest);
             (!is_requested).then_some("content")
         }
         [only] => (only.path != intent.path).then_some("path"),
