@@ -2,12 +2,13 @@
 
 use crate::client::Client;
 use crate::error::ClientError;
+use crate::exact_key::known_schemes;
 use crate::liveness::ProbeTimeouts;
 use crate::response::{self, BadField, RequestInfo};
 use crate::timeouts::{READ, Timeouts};
-use tally_domain::balances::{Balance, Balances};
+use tally_domain::balances::{BALANCES_TYPE, Balance, Balances};
 use tally_domain::dsse::Envelope;
-use tally_domain::outcome::{Outcome, Progress};
+use tally_domain::outcome::{OUTCOME_TYPE, Outcome, Progress};
 use tally_domain::{RequestId, UnixMillis};
 use tally_proto::v1;
 use tally_proto::v1::activity_service_client::ActivityServiceClient;
@@ -74,7 +75,13 @@ impl Client {
     ) -> Result<Indexed<Vec<(RequestInfo, Option<RequestDetails>)>>, ClientError> {
         let tenant = self.tenant_filter(Tenants::Own);
         let page_token = page.unwrap_or_default().into();
-        let request = v1::SearchRequestsRequest { tenant, filter: Some(filter), page_size: limit, page_token };
+        let request = v1::SearchRequestsRequest {
+            tenant,
+            filter: Some(filter),
+            page_size: limit,
+            page_token,
+            known_schemes: known_schemes(),
+        };
         let send = |c, r: v1::SearchRequestsRequest| async move {
             ActivityServiceClient::new(c).max_decoding_message_size(RESPONSE_MAX_BYTES).search_requests(r).await
         };
@@ -171,8 +178,8 @@ impl Client {
             transaction: transaction.into(),
             at,
         };
-        let request =
-            v1::ReportOutcomeRequest { outcome: Some(crate::params::to_wire(&outcome.sign(profile.intent_key()?))) };
+        let envelope = profile.intent_key()?.seal(OUTCOME_TYPE, outcome.to_bytes())?;
+        let request = v1::ReportOutcomeRequest { outcome: Some(crate::params::to_wire(&envelope)) };
         let send =
             |c, r: v1::ReportOutcomeRequest| async move { ActivityServiceClient::new(c).report_outcome(r).await };
         self.tell_all(|one| {
@@ -197,7 +204,8 @@ impl Client {
         let cluster = profile.cluster.clone();
         let tenant = profile.tenant.clone();
         let client = profile.client.clone();
-        let envelope = Balances { cluster, tenant, client, at, balances }.sign(profile.intent_key()?);
+        let summary = Balances { cluster, tenant, client, at, balances };
+        let envelope = profile.intent_key()?.seal(BALANCES_TYPE, summary.to_bytes())?;
         if Balances::read_unverified(&envelope).is_none() {
             let want = "it must list up to 4,096 decimal amounts, one for each key, chain and asset";
             return Err(ClientError::Order { field: "balances", want });

@@ -4,7 +4,7 @@ use crate::client::Client;
 use crate::error::ClientError;
 use crate::response::{self, RequestInfo};
 use crate::timeouts::READ;
-use tally_domain::cancel::Cancellation;
+use tally_domain::cancel::{CANCELLATION_TYPE, Cancellation};
 use tally_domain::dsse::Envelope;
 use tally_domain::{ActionKind, RequestId};
 use tally_proto::v1;
@@ -48,7 +48,7 @@ impl Client {
             key: request.key.clone(),
             action: action.category(),
         };
-        Ok(cancellation.sign(profile.intent_key()?))
+        profile.intent_key()?.seal(CANCELLATION_TYPE, cancellation.to_bytes())
     }
 
     /// Sends a cancellation to the first node that responds, which forwards it to the others.

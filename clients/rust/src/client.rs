@@ -3,10 +3,12 @@
 //! A *link* is the connection to one node. A node *hangs* if it does not answer a liveness probe while another node
 //! does.
 
+use crate::certificates::Certificates;
 use crate::channel::{self, Link, TimedChannel};
 use crate::clock;
 use crate::content::{SUMMARY_MAX_BYTES, upload};
 use crate::error::ClientError;
+use crate::exact_key::known_schemes;
 use crate::expiry;
 use crate::homes::HomeCache;
 use crate::lanes::{Lane, Lanes};
@@ -18,7 +20,7 @@ use crate::retry::{ATTEMPTS_MAX, RetryPlan};
 use crate::timeouts::{CREATE_KEY, READ, Timeouts};
 use crate::witnesses::Witnesses;
 use std::sync::Arc;
-use tally_domain::{DerivationPath, ExactReason, KeyName, Reason};
+use tally_domain::{ContentKind, DerivationPath, ExactHsmKeySpec, ExactReason, KeyName, Reason};
 use tally_proto::v1;
 use tally_proto::v1::key_service_client::KeyServiceClient;
 use tally_proto::v1::node_service_client::NodeServiceClient;
@@ -42,7 +44,8 @@ pub struct Client {
     /// All endpoints of the profile, including those that this client does not call. A response from another node shows
     /// that the called one hangs.
     all_links: Arc<[Link]>,
-    lanes: Lanes,
+    pub(crate) certificates: Arc<Certificates>,
+    pub(crate) lanes: Lanes,
     homes: HomeCache,
     witnesses: Witnesses,
     hung: HungNodes,
@@ -68,8 +71,9 @@ impl Client {
     /// # Ok(()) }
     /// ```
     pub fn new(profile: Profile) -> Result<Self, ClientError> {
-        let links = channel::links(&profile)?;
+        let links = channel::links(&profile.endpoints, &profile.tls)?;
         Ok(Self {
+            certificates: Arc::new(Certificates::new(profile.tls.clone(), links.clone())),
             profile: Arc::new(profile),
             all_links: links.clone().into(),
             links,
@@ -136,7 +140,7 @@ impl Client {
     /// Signs an intent for the request parameters. Sets its times, and generates a request ID if none was given.
     ///
     /// # Errors
-    /// [`ClientError::Order`], [`ClientError::Randomness`].
+    /// [`ClientError::Order`], [`ClientError::Randomness`], [`ClientError::IntentSigner`].
     pub fn sign_intent(&self, params: RequestParams) -> Result<SignedIntent, ClientError> {
         params.sign(&self.profile)
     }
@@ -200,6 +204,11 @@ impl Client {
     /// # Ok(()) }
     /// ```
     pub async fn create_key(&self, intent: &SignedIntent) -> Result<CreatedKey, ClientError> {
+        // The key would be created, and then could not be returned.
+        let spec = ExactHsmKeySpec::from_bytes(&intent.intent().content);
+        if intent.intent().kind == ContentKind::HsmKeySpec && spec.is_ok_and(|spec| !spec.scheme.fits_category()) {
+            return Err(ClientError::Order { field: "scheme", want: "this scheme needs `Client::create_exact_key`" });
+        }
         let request = v1::CreateKeyRequest { intent: Some(intent.to_wire()) };
         let send = |c, r: v1::CreateKeyRequest| async move { KeyServiceClient::new(c).create_key(r).await };
         let read = |r: v1::CreateKeyResponse| Ok(CreatedKey { key: response::key(r.key)?, rule: r.rule });
@@ -212,31 +221,34 @@ impl Client {
     /// [`ClientError`].
     pub async fn requests(&self, limit: u32, page: Option<&str>) -> Result<RequestPage, ClientError> {
         let page_token = page.unwrap_or_default().to_owned();
-        let request = v1::ListRequestsRequest { tenant: self.tenant(), page_size: limit, page_token };
+        let request = v1::ListRequestsRequest {
+            tenant: self.tenant(),
+            page_size: limit,
+            page_token,
+            known_schemes: known_schemes(),
+        };
         let send = |c, r: v1::ListRequestsRequest| async move {
             SigningServiceClient::new(c).max_decoding_message_size(SUMMARY_MAX_BYTES).list_requests(r).await
         };
         self.call(READ, request, send, response::page).await
     }
 
-    /// One key.
+    /// One key. Fails for P-384, RSA-2048 and RSA-4096, which need [`Client::exact_key`].
     ///
     /// # Errors
     /// [`ClientError`].
     pub async fn key(&self, name: &KeyName) -> Result<KeyInfo, ClientError> {
-        let request = v1::GetKeyRequest { name: name.to_string() };
-        let send = |c, r: v1::GetKeyRequest| async move { KeyServiceClient::new(c).get_key(r).await };
-        self.signers().call(READ, request, send, |r| response::key(r.key)).await
+        self.get_frozen_key(name, response::key).await
     }
 
-    /// All keys.
+    /// The keys that [`Client::key`] can read. [`Client::exact_keys`] lists the others too.
     ///
     /// # Errors
     /// [`ClientError`].
     pub async fn keys(&self) -> Result<Vec<KeyInfo>, ClientError> {
         let send = |c, r: v1::ListKeysRequest| async move { KeyServiceClient::new(c).list_keys(r).await };
         let read = |r: v1::ListKeysResponse| r.keys.into_iter().map(|k| response::key(Some(k))).collect();
-        self.signers().call(READ, v1::ListKeysRequest {}, send, read).await
+        self.signers().call(READ, v1::ListKeysRequest::default(), send, read).await
     }
 
     /// Returns the public key and address of the child key at a derivation path.
@@ -284,7 +296,7 @@ impl Client {
 
     /// Returns a client that calls the same nodes over separate connections. Keep the lane until the call has ended.
     pub(crate) fn for_slow_call(&self) -> Result<(Self, Lane), ClientError> {
-        let lane = self.lanes.take(&self.profile)?;
+        let lane = self.lanes.take(|| channel::links(&self.profile.endpoints, &self.certificates.in_use()))?;
         let in_lane = |own: &Link| lane.iter().find(|link| link.endpoint == own.endpoint).cloned();
         Ok((Self { links: self.links.iter().filter_map(in_lane).collect(), ..self.clone() }, lane))
     }
@@ -423,7 +435,7 @@ impl Client {
             }
         }
         let failure = failure.unwrap_or(ClientError::Deadline { endpoint: "the cluster".into() });
-        Err(expiry::explain(failure, &self.profile))
+        Err(expiry::explain(failure, &self.certificates.in_use()))
     }
 
     /// Returns the index of the home node that an error names. `None` if this client has no such endpoint, in which

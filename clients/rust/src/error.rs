@@ -233,6 +233,9 @@ pub enum ClientError {
     /// Called outside a Tokio runtime.
     #[error("the client needs a Tokio runtime; create it inside one")]
     NoRuntime,
+    /// The callback of an [`IntentSigner`](crate::IntentSigner) failed. An earlier call may have sent the same request.
+    #[error("the intent signer failed, so this call submitted nothing: {0}")]
+    IntentSigner(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
 
 impl ClientError {
@@ -241,7 +244,7 @@ impl ClientError {
         match self {
             Self::Profile(_) | Self::Order { .. } => Exit::Usage,
             Self::Refused(refused) => Exit::of_refused(refused),
-            Self::Unreachable { .. } | Self::Deadline { .. } => Exit::Unavailable,
+            Self::Unreachable { .. } | Self::Deadline { .. } | Self::IntentSigner(_) => Exit::Unavailable,
             Self::UnknownReason { code, .. } | Self::Status { code, .. } => match code {
                 Code::PermissionDenied | Code::Unauthenticated => Exit::Denied,
                 Code::Unavailable | Code::DeadlineExceeded | Code::Aborted | Code::ResourceExhausted => {

@@ -11,7 +11,7 @@ use crate::timeouts::Timeouts;
 use std::collections::BTreeMap;
 use tally_domain::digest::TaggedHash;
 use tally_domain::token::{CardAmount, CardToken};
-use tally_domain::{KeyName, Purpose, Reason, RequestId, RouteName, SecretBytes, Subject};
+use tally_domain::{KeyName, Purpose, Reason, RequestId, RouteName, Subject};
 use tally_proto::v1;
 use tally_proto::v1::forward_service_client::ForwardServiceClient;
 use tally_tokenization::actions::{ForwardCall, values_commitment};
@@ -136,12 +136,12 @@ impl Forward {
     }
 }
 
-/// Derives the commitment's salt from a signature by the intent key. A program that has kept the intent can then repeat
+/// Derives the commitment's salt from the intent key or retry secret. A program that has kept the intent can then repeat
 /// the call after a restart.
 fn salt(profile: &Profile, id: RequestId) -> Result<[u8; SALT_BYTES], ClientError> {
     let input = TaggedHash::new("tally/v1/forward-salt-for").field(&id.0).finish();
-    let signed = SecretBytes::new(profile.intent_key()?.sign(&input.0));
-    Ok(TaggedHash::new("tally/v1/forward-salt").field(signed.expose()).finish().0)
+    let secret = profile.intent_key()?.secret_for(input)?;
+    Ok(TaggedHash::new("tally/v1/forward-salt").field(secret.expose()).finish().0)
 }
 
 impl SignedForward {

@@ -7,8 +7,8 @@ use crate::profile::Profile;
 use crate::response::{self, BadField, Signed};
 use crate::timeouts::SIGN;
 use tally_domain::digest::TaggedHash;
-use tally_domain::jwt::{self, BadJwt, JwtContent};
-use tally_domain::{ExactAction, ExactPublicKey, KeyName, Purpose, RequestId, SecretBytes};
+use tally_domain::jwt::{self, BadJwt, JwtContent, JwtHeader};
+use tally_domain::{ExactAction, HsmPublicKey, KeyName, Purpose, RequestId, SecretBytes};
 use tally_proto::v1;
 use tally_proto::v1::signing_service_client::SigningServiceClient;
 use zeroize::Zeroizing;
@@ -16,7 +16,7 @@ use zeroize::Zeroizing;
 /// A JWT without its signature. It is a secret, because anyone who can read the audit log could complete it. Keep it
 /// together with the signed intent for as long as the request may have to be sent again.
 pub struct UnsignedJwt {
-    key: ExactPublicKey,
+    key: HsmPublicKey,
     signing_input: SecretBytes,
     content: JwtContent,
 }
@@ -35,7 +35,7 @@ impl UnsignedJwt {
     /// # Errors
     /// [`ClientError::Order`] for claims that no node accepts, or a key that cannot sign JWTs;
     /// [`ClientError::Randomness`].
-    pub fn new(key: &ExactPublicKey, claims: &str, lifetime_seconds: u64) -> Result<Self, ClientError> {
+    pub fn new(key: &HsmPublicKey, claims: &str, lifetime_seconds: u64) -> Result<Self, ClientError> {
         let mut id = Zeroizing::new([0; 16]);
         getrandom::fill(&mut *id).map_err(|_| ClientError::Randomness)?;
         Self::build(key, claims, (now().0 / 1_000, lifetime_seconds), &id)
@@ -44,13 +44,13 @@ impl UnsignedJwt {
     /// Like [`UnsignedJwt::new`], for a program that stores its intents and resumes them after a restart. `earlier` is
     /// the intent that was already signed for `request`, if any. The same arguments then give the same token.
     ///
-    /// The `jti` is derived from a signature by the intent key, so nobody else can compute it, and it need not be
+    /// The `jti` is derived from the intent key or retry secret, so nobody else can compute it, and it need not be
     /// stored.
     ///
     /// # Errors
     /// [`ClientError::Order`], also when the profile has no intent key.
     pub fn for_request(
-        key: &ExactPublicKey,
+        key: &HsmPublicKey,
         claims: &str,
         lifetime_seconds: u64,
         profile: &Profile,
@@ -58,17 +58,17 @@ impl UnsignedJwt {
         earlier: Option<&SignedIntent>,
     ) -> Result<Self, ClientError> {
         let id_input = TaggedHash::new("tally/v1/jwt-id-for").field(&request.0).finish();
-        let signature = SecretBytes::new(profile.intent_key()?.sign(&id_input.0));
-        let hash = Zeroizing::new(TaggedHash::new("tally/v1/jwt-id").field(signature.expose()).finish().0);
+        let secret = profile.intent_key()?.secret_for(id_input)?;
+        let hash = Zeroizing::new(TaggedHash::new("tally/v1/jwt-id").field(secret.expose()).finish().0);
         let earlier = earlier.and_then(|intent| JwtContent::from_bytes(intent.intent().payload()).ok());
         let issued_at = earlier.map_or(now().0 / 1_000, |content| content.facts.issued_at);
         Self::build(key, claims, (issued_at, lifetime_seconds), hash.first_chunk().ok_or(ClientError::Randomness)?)
     }
 
-    fn build(key: &ExactPublicKey, claims: &str, times: (u64, u64), id: &[u8; 16]) -> Result<Self, ClientError> {
+    fn build(key: &HsmPublicKey, claims: &str, times: (u64, u64), id: &[u8; 16]) -> Result<Self, ClientError> {
         let algorithm = key.scheme().jose_algorithm();
         if !jwt::ALGORITHMS.contains(&algorithm) {
-            let want = "a JWT needs a key of the scheme ecdsa-p256, rsa-3072-pkcs1 or rsa-3072";
+            let want = "a JWT needs a key of the scheme ecdsa-p256 or ecdsa-p384, or an RSA key";
             return Err(ClientError::Order { field: "key", want });
         }
         let invalid = |BadJwt(want)| ClientError::Order { field: "claims", want };
@@ -76,6 +76,17 @@ impl UnsignedJwt {
             jwt::signing_input((algorithm, &key.jwk_thumbprint()), claims, times, id).map_err(invalid)?;
         let content = JwtContent::of_signing_input(signing_input.expose()).map_err(invalid)?;
         Ok(Self { key: key.clone(), signing_input, content })
+    }
+
+    /// Replaces the header. The intent covers it, so a repeated request must have the same header.
+    ///
+    /// # Errors
+    /// [`ClientError::Order`] for a value that no node accepts.
+    pub fn with_header(self, header: &JwtHeader) -> Result<Self, ClientError> {
+        let signing_input = header.replace_in(&self.signing_input, self.content.algorithm, &self.key.jwk_thumbprint());
+        let content = JwtContent::of_signing_input(signing_input.expose());
+        let content = content.map_err(|BadJwt(want)| ClientError::Order { field: "header", want })?;
+        Ok(Self { key: self.key, signing_input, content })
     }
 
     /// The claim `exp`, in Unix seconds.
@@ -119,9 +130,9 @@ impl Client {
     /// # Examples
     /// ```
     /// use tally_client::{RequestParams, UnsignedJwt};
-    /// use tally_domain::{ExactPublicKey, KeyName};
+    /// use tally_domain::{HsmPublicKey, KeyName};
     ///
-    /// # async fn example(client: tally_client::Client, public_key: ExactPublicKey)
+    /// # async fn example(client: tally_client::Client, public_key: HsmPublicKey)
     /// # -> Result<(), Box<dyn std::error::Error>> {
     /// let unsigned = UnsignedJwt::new(&public_key, r#"{"sub": "billing", "aud": "ledger"}"#, 300)?;
     /// let intent = client.sign_intent(RequestParams::sign_jwt(KeyName::parse("tokens")?, &unsigned))?;
@@ -137,7 +148,7 @@ impl Client {
         let send = |c, r: v1::SignRequest| async move { SigningServiceClient::new(c).sign(r).await };
         let read = |response| {
             let signed = response::signed(response)?;
-            unsigned.key.verify(&unsigned.content.digest.0, &signed.signature).map_err(|_| BadField("signature"))?;
+            unsigned.key.verify(&unsigned.content.digest, &signed.signature).map_err(|_| BadField("signature"))?;
             Ok(Jwt { token: jwt::token(&unsigned.signing_input, &signed.signature), signed })
         };
         self.signers().call_home(&intent.intent().key, SIGN, request, send, read).await

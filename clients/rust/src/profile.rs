@@ -1,10 +1,12 @@
 //! A client profile: the nodes' endpoints and the client's identity.
 
 use crate::error::ClientError;
+use crate::intent_key::IntentKey;
 use std::fs::File;
 use std::io::Read as _;
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use tally_domain::dsse::SigningKey;
 use tally_domain::secret::is_systemd_or_kubernetes_secret;
 use tally_domain::{ClientId, ClusterId, SecretBytes, Tenant};
@@ -29,10 +31,51 @@ pub struct Profile {
     pub cluster: ClusterId,
     /// `https://host:port` of nodes; the first one is asked first.
     pub endpoints: Vec<String>,
+    /// The files as they were loaded. A client may have replaced them since.
+    pub(crate) tls: Arc<TlsFiles>,
+    pub(crate) intent_key: Option<IntentKey>,
+}
+
+/// The content of a profile's `ca`, `cert` and `key`.
+pub(crate) struct TlsFiles {
+    pub(crate) paths: TlsPaths,
     pub(crate) ca: Vec<u8>,
     pub(crate) cert: Vec<u8>,
     pub(crate) key: SecretBytes,
-    pub(crate) intent_key: Option<SigningKey>,
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct TlsPaths {
+    ca: PathBuf,
+    pub(crate) cert: PathBuf,
+    key: PathBuf,
+}
+
+impl TlsFiles {
+    fn read(paths: &TlsPaths) -> Result<Self, ProfileError> {
+        // The program may change its directory before the files are read again.
+        let absolute = |path: &PathBuf| std::path::absolute(path).unwrap_or_else(|_| path.clone());
+        Ok(Self {
+            paths: TlsPaths { ca: absolute(&paths.ca), cert: absolute(&paths.cert), key: absolute(&paths.key) },
+            ca: read(&paths.ca, Secrecy::Public)?.to_vec(),
+            cert: read(&paths.cert, Secrecy::Public)?.to_vec(),
+            key: SecretBytes::new(read(&paths.key, Secrecy::Secret)?.to_vec()),
+        })
+    }
+
+    pub(crate) fn read_if_changed(&self) -> Result<Option<Self>, ProfileError> {
+        let TlsPaths { ca, cert, key } = &self.paths;
+        // A second read of a pipe could wait for ever.
+        if [ca, cert, key].iter().any(|path| path.metadata().is_ok_and(|file| file.file_type().is_fifo())) {
+            return Ok(None);
+        }
+        let files = Self::read(&self.paths)?;
+        Ok((!files.has_same_content(self)).then_some(files))
+    }
+
+    pub(crate) fn has_same_content(&self, other: &Self) -> bool {
+        self.ca == other.ca && self.cert == other.cert && self.key.expose() == other.key.expose()
+    }
 }
 
 /// Why a profile cannot be used.
@@ -90,6 +133,17 @@ pub enum ProfileError {
         /// A description of the problem.
         what: String,
     },
+    /// New certificates would fail calls that those in use can make.
+    #[error("cannot use the certificate `{}`: {cause}", .path.display())]
+    Replacement {
+        /// The client certificate's path.
+        path: PathBuf,
+        /// A description of the problem.
+        cause: String,
+    },
+    /// A newly loaded profile is not that of the running client.
+    #[error("a change of the profile's `cluster`, `tenant`, `client` or intent key needs a restart")]
+    OtherClient,
 }
 
 #[derive(serde::Deserialize)]
@@ -114,15 +168,14 @@ impl Profile {
     pub fn load(path: &Path) -> Result<Self, ProfileError> {
         let file = parse(&read(path, Secrecy::Public)?, path)?;
         let resolve = |named: &Path| resolve(path, named);
+        let tls = TlsPaths { ca: resolve(&file.ca), cert: resolve(&file.cert), key: resolve(&file.key) };
         Ok(Self {
             tenant: file.tenant,
             client: file.client,
             cluster: file.cluster,
             endpoints: file.endpoints,
-            ca: read(&resolve(&file.ca), Secrecy::Public)?.to_vec(),
-            cert: read(&resolve(&file.cert), Secrecy::Public)?.to_vec(),
-            key: SecretBytes::new(read(&resolve(&file.key), Secrecy::Secret)?.to_vec()),
-            intent_key: file.intent_key.map(|key| signing_key(&resolve(&key))).transpose()?,
+            tls: Arc::new(TlsFiles::read(&tls)?),
+            intent_key: file.intent_key.map(|key| signing_key(&resolve(&key))).transpose()?.map(IntentKey::Local),
         })
     }
 }
@@ -132,7 +185,7 @@ impl Profile {
     ///
     /// # Errors
     /// [`ClientError::Order`] when the profile has none.
-    pub(crate) fn intent_key(&self) -> Result<&SigningKey, ClientError> {
+    pub(crate) fn intent_key(&self) -> Result<&IntentKey, ClientError> {
         let want =
             "set `intent_key` in the profile; without it, a client can read and approve but cannot submit requests";
         self.intent_key.as_ref().ok_or(ClientError::Order { field: "profile", want })

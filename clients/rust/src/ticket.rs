@@ -12,7 +12,7 @@ use prost::Message as _;
 use tally_domain::digest::TaggedHash;
 use tally_domain::dsse::{VerifyingKey, pae};
 use tally_domain::time::INTENT_VALIDITY_MAX_MS;
-use tally_domain::{Digest, Intent, KeyName, RequestId, SecretBytes, Subject, UnixMillis};
+use tally_domain::{Digest, Intent, KeyName, RequestId, Subject, UnixMillis};
 use tally_tokenization::call::SALT_BYTES;
 use tally_tokenization::plaintext::contains_pan;
 
@@ -105,7 +105,7 @@ impl Ticket {
     pub fn sign(&self, profile: &Profile) -> Result<String, ClientError> {
         let too_long = || ClientError::Order { field: "return_url", want: "the ticket must fit into 4,096 bytes" };
         let payload = serde_json::to_vec(self).map_err(|_| too_long())?;
-        let signature = profile.intent_key()?.sign(&pae(PAYLOAD_TYPE, &payload));
+        let signature = profile.intent_key()?.sign(&pae(PAYLOAD_TYPE, &payload))?;
         let text = format!("{}.{}", URL_SAFE_NO_PAD.encode(payload), URL_SAFE_NO_PAD.encode(signature));
         if text.len() <= TEXT_MAX_BYTES { Ok(text) } else { Err(too_long()) }
     }
@@ -154,8 +154,8 @@ impl Ticket {
     /// [`ClientError::Order`] if the profile has no intent key.
     pub fn salt(&self, profile: &Profile, nonce: &[u8]) -> Result<[u8; SALT_BYTES], ClientError> {
         let input = TaggedHash::new("tally/v1/ticket-salt-for").field(self.id.as_bytes()).field(nonce).finish();
-        let signed = SecretBytes::new(profile.intent_key()?.sign(&input.0));
-        Ok(TaggedHash::new("tally/v1/ticket-salt").field(signed.expose()).finish().0)
+        let secret = profile.intent_key()?.secret_for(input)?;
+        Ok(TaggedHash::new("tally/v1/ticket-salt").field(secret.expose()).finish().0)
     }
 }
 
@@ -180,7 +180,7 @@ pub fn repeatable_intents(
         let expires_at = not_before.plus(INTENT_VALIDITY_MAX_MS);
         let intent = signed.intent().clone();
         let body = Intent { not_before, expires_at, ..intent }.to_bytes();
-        let envelope = profile.intent_key()?.seal(tally_domain::intent::PAYLOAD_TYPE, body);
+        let envelope = profile.intent_key()?.seal(tally_domain::intent::PAYLOAD_TYPE, body)?;
         SignedIntent::from_bytes(&envelope.encode_to_vec(), profile)
     };
     starts.into_iter().map(sign).collect()
@@ -189,21 +189,28 @@ pub fn repeatable_intents(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::intent_key::IntentKey;
+    use crate::profile::{TlsFiles, TlsPaths};
+    use tally_domain::SecretBytes;
     use tally_domain::dsse::SigningKey;
     use tally_tokenization::Call;
 
     const FORM: &str = "https://pay.example.com/shops/books";
 
     fn profile(key: SigningKey) -> Profile {
+        let tls = TlsFiles {
+            paths: TlsPaths::default(),
+            ca: Vec::new(),
+            cert: Vec::new(),
+            key: SecretBytes::new(Vec::new()),
+        };
         Profile {
             tenant: "acme".parse().unwrap(),
             client: "shop".parse().unwrap(),
             cluster: "dev".parse().unwrap(),
             endpoints: Vec::new(),
-            ca: Vec::new(),
-            cert: Vec::new(),
-            key: SecretBytes::new(Vec::new()),
-            intent_key: Some(key),
+            tls: tls.into(),
+            intent_key: Some(IntentKey::Local(key)),
         }
     }
 
@@ -231,7 +238,7 @@ mod tests {
             let with = |signature: &str| format!("{}.{signature}", URL_SAFE_NO_PAD.encode(&payload));
             assert_eq!(verify(&with(text.split_once('.').unwrap().1), now()), Err(BadTicket::Signature));
             let as_intent = profile.intent_key().unwrap().sign(&pae(tally_domain::intent::PAYLOAD_TYPE, &payload));
-            assert_eq!(verify(&with(&URL_SAFE_NO_PAD.encode(as_intent)), now()), Err(BadTicket::Signature));
+            assert_eq!(verify(&with(&URL_SAFE_NO_PAD.encode(as_intent.unwrap())), now()), Err(BadTicket::Signature));
             let short_id = Ticket { id: "1".into(), ..ticket }.sign(&profile).unwrap();
             for malformed in ["", "a.b.c", &short_id, &format!("{text}=")] {
                 assert_eq!(verify(malformed, now()), Err(BadTicket::Malformed), "{malformed}");

@@ -36,7 +36,7 @@ pub struct BoundCard {
 }
 
 impl BoundCard {
-    /// Binds a card number to a request. The salt is derived from a signature by the intent key. The same request
+    /// Binds a card number to a request. The salt is derived from the intent key or retry secret. The same request
     /// therefore always produces the same commitment, and another process can repeat it.
     ///
     /// **Warning:** anyone who ever has both the intent key and the audit log can derive the salt too, and can then
@@ -130,8 +130,8 @@ pub(crate) fn random_salt() -> Result<Zeroizing<[u8; SALT_BYTES]>, ClientError> 
 
 fn derived_salt(profile: &Profile, request: RequestId) -> Result<Zeroizing<[u8; SALT_BYTES]>, ClientError> {
     let salt_input = TaggedHash::new("tally/v1/card-salt-for").field(&request.0).finish();
-    let signed = SecretBytes::new(profile.intent_key()?.sign(&salt_input.0));
-    Ok(Zeroizing::new(TaggedHash::new("tally/v1/card-salt").field(signed.expose()).finish().0))
+    let secret = profile.intent_key()?.secret_for(salt_input)?;
+    Ok(Zeroizing::new(TaggedHash::new("tally/v1/card-salt").field(secret.expose()).finish().0))
 }
 
 impl Client {

@@ -29,7 +29,7 @@ pub struct BoundPlaintext {
 }
 
 impl BoundPlaintext {
-    /// Binds a plaintext to a request. The salt is derived from a signature by the intent key. The same request
+    /// Binds a plaintext to a request. The salt is derived from the intent key or retry secret. The same request
     /// therefore always produces the same commitment, and another process can repeat it.
     ///
     /// **Warning:** anyone who ever has both the intent key and the audit log can derive the salt too, and can then
@@ -39,8 +39,8 @@ impl BoundPlaintext {
     /// [`ClientError::Order`] when the profile has no intent key.
     pub fn new(profile: &Profile, request: RequestId, plaintext: SecretBytes) -> Result<Self, ClientError> {
         let salt_input = TaggedHash::new("tally/v1/wrap-salt-for").field(&request.0).finish();
-        let signed = SecretBytes::new(profile.intent_key()?.sign(&salt_input.0));
-        let salt = TaggedHash::new("tally/v1/wrap-salt").field(signed.expose()).finish().0;
+        let secret = profile.intent_key()?.secret_for(salt_input)?;
+        let salt = TaggedHash::new("tally/v1/wrap-salt").field(secret.expose()).finish().0;
         Ok(Self { salt: Zeroizing::new(salt), plaintext })
     }
 

@@ -22,15 +22,16 @@ impl SignedIntent {
     /// support detached content.
     pub(super) fn sign(mut intent: Intent, profile: &Profile) -> Result<Self, ClientError> {
         let key = profile.intent_key()?;
-        let seal = |intent: &Intent| {
-            let body = Some(intent.to_bytes()).filter(|body| body.len() <= ENVELOPE_MAX_BYTES)?;
-            Some(key.seal(PAYLOAD_TYPE, body)).filter(|envelope| envelope.encoded_len() <= ENVELOPE_MAX_BYTES)
+        let seal = |intent: &Intent| -> Result<Option<Envelope>, ClientError> {
+            let body = Some(intent.to_bytes()).filter(|body| body.len() <= ENVELOPE_MAX_BYTES);
+            let envelope = body.map(|body| key.seal(PAYLOAD_TYPE, body)).transpose()?;
+            Ok(envelope.filter(|envelope| envelope.encoded_len() <= ENVELOPE_MAX_BYTES))
         };
         let too_large = |want| ClientError::Order { field: "content", want };
-        let mut envelope = seal(&intent);
+        let mut envelope = seal(&intent)?;
         if envelope.is_none() && intent.payload_kind().ok().and_then(PayloadKind::detachable_since).is_some() {
             intent.detached = Some(ContentRef::of(&intent.content).ok_or(too_large("at most 16 MiB"))?);
-            envelope = seal(&intent);
+            envelope = seal(&intent)?;
         }
         Ok(Self {
             intent,

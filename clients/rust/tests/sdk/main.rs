@@ -13,6 +13,7 @@ mod calls;
 mod card_vectors;
 mod contract_enums;
 mod files;
+mod intent_signers;
 mod intents;
 mod newer_nodes;
 mod profiles;
