@@ -25,6 +25,7 @@ type Client struct {
 	cluster, tenant, name string
 	intentKey             intentKey
 	nodes                 *nodes
+	certificates          *certificates
 	// These are kept apart, so that a stream of finished requests does not displace the unfinished ones.
 	unfinished, finished, forwards stamps
 	// The signing calls that got no signature. Nodes return neither a request's content nor a denial's details later.
@@ -49,17 +50,21 @@ func New(profile Profile) (*Client, error) {
 		return nil, err
 	}
 	c := &Client{cluster: profile.Cluster, tenant: profile.Tenant, name: profile.Client, now: time.Now, random: rand.Read}
-	if c.intentKey, err = parseIntentKey(profile.IntentKey); err != nil {
+	if c.intentKey, err = profile.intentKey(); err != nil {
 		return nil, err
 	}
 	if c.nodes, err = newNodes(profile.Endpoints, config); err != nil {
 		return nil, err
 	}
+	c.certificates = newCertificates(profile)
 	return c, nil
 }
 
 // Close closes the client's connections.
-func (c *Client) Close() error { return c.nodes.close() }
+func (c *Client) Close() error {
+	c.certificates.close()
+	return c.nodes.close()
+}
 
 // String names the client, and shows none of its state.
 func (c *Client) String() string { return "tigertally client " + c.tenant + "/" + c.name }

@@ -26,6 +26,21 @@ func usage(format string, arguments ...any) error {
 	return &UsageError{fmt.Sprintf(format, arguments...)}
 }
 
+// IntentSignerError reports that the signer of [Profile.WithIntentSigner] gave no valid signature. An earlier call may
+// have sent the request, so keep its ID.
+type IntentSignerError struct {
+	// Err is matched by [errors.Is], but not by [errors.As]: the signer may call another cluster, whose refusal says
+	// nothing about this request.
+	Err error
+}
+
+func (e *IntentSignerError) Error() string {
+	return fmt.Sprintf("tigertally: the intent signer failed: %v; repeat the call with the same request ID", e.Err)
+}
+
+// Is supports [errors.Is].
+func (e *IntentSignerError) Is(target error) bool { return errors.Is(e.Err, target) }
+
 // WrongAnswerError reports a response that does not match the request or the pinned key. If the pin is right, notify
 // the cluster's operators.
 type WrongAnswerError struct {

@@ -97,7 +97,8 @@ func (r *eventReader) read(ctx context.Context, source node) error {
 	// An open stream is idle until an event occurs, so only its first page has a timeout.
 	opening := time.AfterFunc(readTimeouts.total, stop)
 	defer opening.Stop()
-	stream, err := source.calls.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, "/tally.v1.AuditService/ReadEvents")
+	opened := source.current.Load()
+	stream, err := opened.calls.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, "/tally.v1.AuditService/ReadEvents")
 	if err != nil {
 		return source.failure(err)
 	}
@@ -117,6 +118,8 @@ func (r *eventReader) read(ctx context.Context, source node) error {
 			return nil
 		case err == io.EOF:
 			return unreachable("the node has ended the stream", source.endpoint)
+		case err != nil && opened != source.current.Load():
+			return unreachable("the stream's certificate was replaced", source.endpoint)
 		case err != nil:
 			return source.failure(err)
 		}

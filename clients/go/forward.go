@@ -53,7 +53,7 @@ type Forwarded struct {
 	IdempotencyKey string
 }
 
-// SignForward signs a forward, and sends nothing. Signing the same arguments and request ID again gives the same bytes
+// SignForward signs a forward, and sends nothing. Signing the same arguments and request ID again gives the same intent
 // only while this client remembers the request.
 func (c *Client) SignForward(p ForwardParams, opts ...Option) (*SignedForward, error) {
 	if err := checkLogged(opts, p.Domain, p.Token, p.Route); err != nil {

@@ -61,7 +61,7 @@ type intent struct {
 }
 
 // stamp holds everything that differs between two envelopes for the same arguments. Nodes resume a request only if its
-// envelope is identical, so the client keeps the stamp to rebuild the envelope. It never keeps a caller's secret.
+// body is identical, so the client keeps the stamp to rebuild the body. It never keeps a caller's secret.
 type stamp struct {
 	at       time.Time
 	validity time.Duration

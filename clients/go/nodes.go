@@ -9,6 +9,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -64,6 +65,11 @@ type rpc struct {
 
 type node struct {
 	endpoint string
+	// A reload of the certificates replaces them.
+	current *atomic.Pointer[connections]
+}
+
+type connections struct {
 	// A node serves 100 calls on a connection, and a slow processor must not block other calls.
 	calls, forwards *grpc.ClientConn
 }
@@ -102,7 +108,9 @@ func newNodes(endpoints []string, config *tls.Config) (*nodes, error) {
 			n.close()
 			return nil, usage("the endpoint %q is not valid: %v", endpoint, err)
 		}
-		n.all = append(n.all, node{endpoint, calls, forwards})
+		current := new(atomic.Pointer[connections])
+		current.Store(&connections{calls, forwards})
+		n.all = append(n.all, node{endpoint, current})
 	}
 	return n, nil
 }
@@ -116,9 +124,18 @@ func hostAndPort(endpoint string) string {
 
 func (n *nodes) close() (err error) {
 	for _, node := range n.all {
-		err = errors.Join(err, node.calls.Close(), node.forwards.Close())
+		current := node.current.Load()
+		err = errors.Join(err, current.calls.Close(), current.forwards.Close())
 	}
 	return err
+}
+
+// swap exchanges the connections with those of other, which has the same endpoints.
+func (n *nodes) swap(other *nodes) {
+	for index, node := range n.all {
+		theirs := other.all[index].current
+		theirs.Store(node.current.Swap(theirs.Load()))
+	}
 }
 
 // once makes one attempt. It fails early if this node is unresponsive while another responds.
@@ -153,7 +170,7 @@ func withoutHeaders(ctx context.Context) context.Context {
 // failure converts the error of a call to this node.
 func (n node) failure(err error) *RefusedError {
 	refused := fromStatus(err, n.endpoint)
-	if refused.Reason == "UNREACHABLE" && n.calls.GetState() == connectivity.Shutdown {
+	if refused.Reason == "UNREACHABLE" && n.current.Load().calls.GetState() == connectivity.Shutdown {
 		refused.Description, refused.isRetried = "the client is closed", false
 	}
 	return refused
@@ -174,14 +191,14 @@ func (n *nodes) watch(ctx context.Context, target node, abandon context.CancelCa
 func (n node) isAlive(ctx context.Context) bool {
 	ctx, stop := context.WithTimeout(ctx, probeInterval)
 	defer stop()
-	err := n.calls.Invoke(ctx, "/grpc.health.v1.Health/Check", []byte{}, new([]byte))
+	err := n.current.Load().calls.Invoke(ctx, "/grpc.health.v1.Health/Check", []byte{}, new([]byte))
 	return err == nil || fromStatus(err, n.endpoint).Reason != "UNREACHABLE"
 }
 
 func (n node) invoke(ctx context.Context, service, method string, request []byte) (contract.Message, error) {
-	connection := n.calls
+	connection := n.current.Load().calls
 	if method == "Forward" {
-		connection = n.forwards
+		connection = n.current.Load().forwards
 	}
 	var response []byte
 	if err := connection.Invoke(ctx, "/tally.v1."+service+"/"+method, request, &response); err != nil {

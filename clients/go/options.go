@@ -30,6 +30,7 @@ type options struct {
 	note                    string
 	validity, wait, timeout time.Duration
 	receivingPaths          [][]uint32
+	jwtHeader               JWTHeader
 }
 
 // WithRequestID sets the idempotency key: 32 hex digits or a UUID. Store it before the call. The nodes carry out each

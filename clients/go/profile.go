@@ -3,6 +3,7 @@ package tigertally
 import (
 	"bytes"
 	"cmp"
+	"crypto"
 	"crypto/tls"
 	"crypto/x509"
 	"io"
@@ -35,6 +36,11 @@ type Profile struct {
 	Key      Secret
 	// IntentKey is the content of a file from `tally keyfile new`. Without it, the client can only read.
 	IntentKey Secret
+
+	// A closure keeps the signer's fields out of logs.
+	intentSigner func() crypto.Signer
+	// readTLS reads CA, Cert and Key from their files.
+	readTLS func(*Profile) error
 }
 
 // LoadProfile reads the profile.toml that `tally` reads, and the files that it names. An empty path selects
@@ -69,18 +75,36 @@ func LoadProfile(path string) (Profile, error) {
 			return Profile{}, usage("%s: `%s` is missing", path, name)
 		}
 	}
-	read := func(name string, isSecret bool) (content []byte) {
-		if err == nil && name != "" {
-			if !filepath.IsAbs(name) {
-				name = filepath.Join(filepath.Dir(path), name)
-			}
-			content, err = readFile(name, isSecret)
+	folder, err := filepath.Abs(filepath.Dir(path))
+	if err != nil {
+		return Profile{}, usage("cannot resolve %s: %v", path, err)
+	}
+	read := func(name string, isSecret bool) ([]byte, error) {
+		if name == "" {
+			return nil, nil
 		}
-		return content
+		if !filepath.IsAbs(name) {
+			name = filepath.Join(folder, name)
+		}
+		return readFile(name, isSecret)
 	}
 	profile := Profile{Tenant: file.Tenant, Client: file.Client, Cluster: file.Cluster, Endpoints: file.Endpoints}
-	profile.CA, profile.Cert = read(file.CA, false), read(file.Cert, false)
-	profile.Key, profile.IntentKey = NewSecret(read(file.Key, true)), NewSecret(read(file.IntentKey, true))
+	profile.readTLS = func(into *Profile) (err error) {
+		if into.CA, err = read(file.CA, false); err != nil {
+			return err
+		}
+		if into.Cert, err = read(file.Cert, false); err != nil {
+			return err
+		}
+		key, err := read(file.Key, true)
+		into.Key = NewSecret(key)
+		return err
+	}
+	if err := profile.readTLS(&profile); err != nil {
+		return profile, err
+	}
+	intentKey, err := read(file.IntentKey, true)
+	profile.IntentKey = NewSecret(intentKey)
 	return profile, err
 }
 

@@ -30,7 +30,7 @@ var (
 	// The actions that have no number of their own, with that of their category.
 	exactActions = map[string]int{
 		"sign_jwt": actionSign, "sign_bip137": actionSign, "forward": actionReveal, "export": actionReveal,
-		"import_key": actionCreateKey, signTransaction: actionSign,
+		"import_key": actionCreateKey, "import_hsm_key": actionCreateHSMKey, signTransaction: actionSign,
 	}
 	outcomeReference = regexp.MustCompile(`^[A-Za-z0-9._:/-]{0,128}$`)
 )

@@ -4,6 +4,7 @@ PACKAGES has the output of `deploy/package.py --only sdks`. LANGUAGE is python, 
 and PIP name those programs. NODE_MODULES names the folder that `npm ci` makes for the TypeScript SDK.
 """
 
+import base64
 import json
 import os
 import re
@@ -19,6 +20,7 @@ from typing import Any
 
 import fixtures
 import golang
+import identities
 import scenarios
 from cluster import ROOT, Cluster, code_blocks, wait_for
 from web3 import Web3
@@ -147,18 +149,35 @@ def run_manual(sdk: Python | TypeScript | Go, address: str, chain: str) -> None:
         assert re.search(f"^{expected}$", output, re.MULTILINE), output
 
 
+def check_jwt_headers(command: list[str], public_key: str) -> None:
+    call = {"call": "sign_jwt", "key": "issuer-p256", "public_key": public_key, "algorithm": "ES256"}
+    call |= {"claims": {"aud": "ledger"}, "lifetime": 60}
+    with identities.Driver(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as driver:
+        for vector in json.loads((ROOT / "clients/action-vectors.json").read_text())["jwt_headers"]:
+            driver.send(call | {"header": vector["options"]})
+            if vector["text"] is None:
+                assert driver.receive("error")["class"] == "usage", vector
+            else:
+                header = driver.receive()["token"].split(".")[0]
+                assert base64.urlsafe_b64decode(header + "==").decode() == vector["text"], vector
+
+
 def main() -> None:
     sdk = {"python": Python, "typescript": TypeScript, "go": Go}[LANGUAGE]()
     make_repository()
     drivers = sdk.install()
-    with Cluster(PROGRAMS, FOLDER, fixtures.RULES, files={"contracts.toml": fixtures.CONTRACTS}) as cluster:
+    files = {"contracts.toml": fixtures.CONTRACTS, "roster.toml": identities.ROSTER}
+    with Cluster(PROGRAMS, FOLDER, fixtures.RULES + identities.RULES, files=files) as cluster:
         os.environ["TALLY_PROFILE"] = str(cluster.profile)
         values = fixtures.create(cluster)
         with anvil(values["hot"]["address"]) as chain:
             os.environ["FIXTURE"] = describe_fixture(cluster, values, chain)
             sdk.run_own_tests()
             run_manual(sdk, values["hot"]["address"], chain)
-        failures = sum(scenarios.run(cluster, values, name, command) for name, command in drivers.items())
+        with identities.checked(cluster, drivers.values()):
+            for command in drivers.values():
+                check_jwt_headers(command, values["issuer-p256"]["spki"])
+            failures = sum(scenarios.run(cluster, values, name, command) for name, command in drivers.items())
         assert not any("VALIDITY_TOO_LONG" in log.read_text() for log in cluster.directory.glob("*/tallyd.log"))
     sys.exit(1 if failures else 0)
 

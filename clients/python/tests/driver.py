@@ -1,9 +1,13 @@
 """driver.py blocking|asyncio: makes the calls that ../../test/scenarios.py sends, one for each line of input."""
 
 import asyncio
+import hashlib
 import inspect
 import json
+import os
+import subprocess
 import sys
+import threading
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from typing import Any
@@ -15,6 +19,7 @@ ERROR_CLASSES = {
     tally.NeedsApproval: "needs_approval",
     tally.Unavailable: "unavailable",
     tally.WrongAnswer: "wrong_answer",
+    tally.IntentSignerError: "intent_signer",
     tally.UsageError: "usage",
     tally.Refused: "refused",
 }
@@ -40,6 +45,9 @@ class Awaiting:
                 yield event
         finally:
             loop.run_until_complete(stream.aclose())
+
+    def watch(self) -> None:
+        self._watcher = self._runner.get_loop().create_task(self._client.watch_certificates(report))
 
     def close(self) -> None:
         with self._runner:
@@ -68,6 +76,7 @@ def sign_for_chain(client: Any, call: Any, options: Any) -> dict[str, Any]:
 
 def sign_with_public_key(client: Any, call: Any, options: Any) -> dict[str, Any]:
     options |= {name: call[name] for name in ("path", "algorithm", "lifetime") if name in call}
+    options |= call.get("header", {})
     content = call["claims"] if "claims" in call else bytes.fromhex(call.get("digest") or call["message"])
     return vars(getattr(client, call["call"])(call["key"], bytes.fromhex(call["public_key"]), content, **options))
 
@@ -88,6 +97,17 @@ def perform(client: Any, call: Any) -> dict[str, Any]:
         case "create_key":
             options |= {name: call[name] for name in ("threshold", "hsm", "home") if name in call}
             return vars(client.create_key(call["name"], call["scheme"], call["purpose"], **options))
+        case "ticket":
+            ticket = client.ticket_async if isinstance(client, Awaiting) else client.ticket
+            return {"ticket": ticket(call["address"], call["domain"], call["subject"])}
+        case "reload_certificates":
+            return {"reloaded": client.reload_certificates()}
+        case "watch_certificates":
+            if isinstance(client, Awaiting):
+                client.watch()
+            else:
+                threading.Thread(target=client.watch_certificates, args=[report], daemon=True).start()
+            return {}
         case "get_key":
             return vars(client.get_key(call["key"]))
         case "derive_address":
@@ -132,8 +152,30 @@ def describe(error: tally.TallyError) -> dict[str, Any]:
     return details | {"class": kind, "message": str(error), "metadata": getattr(error, "metadata", {})}
 
 
+def report(error: tally.UsageError | None) -> None:
+    print(error or "reloaded", file=sys.stderr, flush=True)
+
+
+def intent_signer() -> tally.IntentSigner | None:
+    if not (program := os.environ.get("INTENT_SIGNER")):
+        return None
+    is_ed25519 = program.endswith("ed25519")
+
+    def sign(message: bytes) -> bytes:
+        return subprocess.check_output(
+            ["sh", program], input=message if is_ed25519 else hashlib.sha256(message).digest()
+        )
+
+    async def sign_async(message: bytes) -> bytes:
+        return await asyncio.to_thread(sign, message)
+
+    # `AsyncClient` takes both kinds of function, so it gets one of each.
+    callback = sign_async if sys.argv[1] == "asyncio" and is_ed25519 else sign
+    return tally.IntentSigner(bytes.fromhex(os.environ["INTENT_PUBLIC_KEY"]), callback)
+
+
 def main() -> None:
-    with closing(CLIENTS[sys.argv[1]](tally.Profile.load())) as client:
+    with closing(CLIENTS[sys.argv[1]](tally.Profile.load(intent_signer=intent_signer()))) as client:
         for line in sys.stdin:
             try:
                 reply = {"ok": perform(client, json.loads(line))}

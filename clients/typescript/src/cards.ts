@@ -5,8 +5,7 @@ import { create, toBinary } from "@bufbuild/protobuf";
 import { UsageError, WrongAnswer } from "./errors.js";
 import { type RevealResponse, TokenCallBodySchema, type TokenizeResponse } from "./gen/tally/v1/token_pb.js";
 import { IntentAction, IntentKind, KeyPurpose } from "./gen/tally/v1/types_pb.js";
-import { type Options, preAuthentication } from "./intent.js";
-import type { Profile } from "./profile.js";
+import { type Options, preAuthentication, type Signable } from "./intent.js";
 import { exposed, Secret } from "./secret.js";
 import type { Call, Seed } from "./sender.js";
 import { base64url, hex, taggedHash } from "./wire.js";
@@ -143,13 +142,7 @@ export function revealCall(
   };
 }
 
-export function signTicket(
-  profile: Profile,
-  audience: string,
-  domain: string,
-  subject: string,
-  returnUrl?: string,
-): string {
+export function buildTicket(audience: string, domain: string, subject: string, returnUrl?: string): Signable<string> {
   checkLogged({ domain, subject });
   if (![domain, subject].every((name) => /^[\w.-]{1,64}$/.test(name))) {
     throw new UsageError("a domain or subject has 1 to 64 letters, digits and `._-`");
@@ -162,5 +155,8 @@ export function signTicket(
     expires_at_ms: Date.now() + TICKET_MS,
   };
   const payload = Buffer.from(JSON.stringify({ ...ticket, return_url: returnUrl || undefined }));
-  return [payload, profile.sign(preAuthentication(TICKET_TYPE, payload))].map(base64url).join(".");
+  return {
+    message: preAuthentication(TICKET_TYPE, payload),
+    finish: (signature) => [payload, signature].map(base64url).join("."),
+  };
 }

@@ -2,24 +2,25 @@
 
 import { type Address, type AddressParams, deriveAddress } from "./addresses.js";
 import {
+  buildTicket,
   type Card,
   type Revealed,
   type RevealParams,
   revealCall,
-  signTicket,
   type Tokenized,
   tokenizeCall,
 } from "./cards.js";
+import { reloadCertificates, watchCertificates } from "./certificates.js";
 import { type EventOptions, readEvents, type TallyEvent } from "./events.js";
 import {
+  buildForward,
   type Forward,
   type Forwarded,
   type SignedForward,
   type StoredForward,
   sendForward,
-  signForward,
 } from "./forward.js";
-import { Kind, type Options, type RequestParams, type TransactionOptions } from "./intent.js";
+import { Kind, type Options, type RequestParams, signAsync, signNow, type TransactionOptions } from "./intent.js";
 import { type Jwt, type JwtParams, jwtCall } from "./jwt.js";
 import { type CreatedKey, createKey, getKey, type HsmKeySpec, type KeyInfo, type ThresholdKeySpec } from "./keys.js";
 import { Nodes } from "./nodes.js";
@@ -29,7 +30,7 @@ import { cancel, findRequest, type Outcome, type Request, reportOutcome, type Si
 import type { Secret } from "./secret.js";
 import { Sender } from "./sender.js";
 import { type Check, sign } from "./signing.js";
-import { digestVerifier, messageVerifier, type PublicKey } from "./verify.js";
+import { digestToSign, digestVerifier, messageVerifier, type PublicKey } from "./verify.js";
 import {
   type Context,
   type DataKey,
@@ -63,13 +64,25 @@ export class Client {
     this.#nodes.close();
   }
 
+  /** Reads the profile's `ca`, `cert` and `key` again, and returns whether they have changed. No call is dropped. Throws
+   * `UsageError` if the files or the nodes fail a check. The old ones then stay in use. */
+  reloadCertificates(): Promise<boolean> {
+    return reloadCertificates(this.#nodes);
+  }
+
+  /** Calls `reloadCertificates` each second, until `close`. `report` is called after each reload, and once with each
+   * different error. Watching does not keep the process alive. */
+  watchCertificates(report: (error?: Error) => void): void {
+    void watchCertificates(this.#nodes, report);
+  }
+
   /** Requests a signature. `check` must verify the result: a malicious node can return anything, and the request ID
    * may already have been used for other content. */
   sign(params: RequestParams, check: Check, options: TransactionOptions = {}): Promise<Signed> {
     return sign(this.#sender, params, check, options);
   }
 
-  /** Signs with a message key. ECDSA and RSA keys in an HSM sign the SHA-256 of the content. */
+  /** Signs with a message key. ECDSA and RSA keys in an HSM sign the SHA-256 of the content, and P-384 its SHA-384. */
   async signMessage(
     key: string,
     publicKey: PublicKey,
@@ -86,15 +99,16 @@ export class Client {
 
   /** Signs a digest with a key whose purpose is `raw`. An ECDSA signature is r and s, not DER. */
   async signDigest(key: string, publicKey: PublicKey, digest: Uint8Array, options: PathOptions = {}): Promise<Signed> {
-    const verifies = digestVerifier(publicKey, digest);
+    const content = digestToSign(publicKey, digest);
+    const verifies = digestVerifier(publicKey, content);
     return this.sign(
-      { key, kind: Kind.RawDigest, content: digest, path: options.path },
+      { key, kind: Kind.RawDigest, content, path: options.path },
       ({ signature }) => verifies(signature),
       options,
     );
   }
 
-  /** Signs a JSON Web Token with a key whose purpose is `jwt`. Its `kid` is the key's RFC 7638 thumbprint. */
+  /** Signs a JSON Web Token with a key whose purpose is `jwt`. */
   signJwt(key: string, publicKey: PublicKey, params: JwtParams, options: Options = {}): Promise<Jwt> {
     return this.#sender.send(options, (seed) => jwtCall(key, publicKey, params, seed));
   }
@@ -151,12 +165,22 @@ export class Client {
   /** Signs a ticket, which lets one customer enter one card within 30 minutes. No node is called. `form` is the shop's
    * address at `tally-collect`, such as "https://pay.example.com/shops/books". */
   ticket(form: string, domain: string, subject: string, returnUrl?: string): string {
-    return signTicket(this.profile, form, domain, subject, returnUrl);
+    return signNow(this.profile, buildTicket(form, domain, subject, returnUrl));
+  }
+
+  /** Like `ticket`, but also works with an `IntentSigner`. */
+  async ticketAsync(...parameters: Parameters<Client["ticket"]>): Promise<string> {
+    return signAsync(this.profile, buildTicket(...parameters));
   }
 
   /** Signs a forward, and sends nothing. Sign each request ID once: a second result would conflict with the first. */
   signForward(forward: Forward, options: Pick<Options, "requestId" | "note" | "validForMs"> = {}): SignedForward {
-    return signForward(this.profile, forward, options);
+    return signNow(this.profile, buildForward(this.profile, forward, options));
+  }
+
+  /** Like `signForward`, but also works with an `IntentSigner`. */
+  async signForwardAsync(...[forward, options = {}]: Parameters<Client["signForward"]>): Promise<SignedForward> {
+    return signAsync(this.profile, buildForward(this.profile, forward, options));
   }
 
   /** Has the home node send the request at most once, and returns the processor's response, even a decline. Repeating

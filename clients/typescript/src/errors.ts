@@ -18,6 +18,9 @@ export class TallyError extends Error {
 /** The profile or an argument is wrong. Nothing was sent. */
 export class UsageError extends TallyError {}
 
+/** An `IntentSigner` gave no valid signature. An earlier call may have sent the request, so keep its ID. */
+export class IntentSignerError extends TallyError {}
+
 /** A node's response does not match the request. Do not use it, and notify the operators. */
 export class WrongAnswer extends TallyError {}
 

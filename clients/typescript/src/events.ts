@@ -46,11 +46,8 @@ export interface TallyEvent {
 type Query = Pick<EventOptions, "since" | "follow" | "types" | "tenants">;
 
 /** Reads the pages of one connection. */
-async function* pages(
-  { endpoint, service }: Link,
-  query: Query,
-  signal: AbortSignal,
-): AsyncGenerator<ReadEventsResponse> {
+async function* pages(link: Link, query: Query, signal: AbortSignal): AsyncGenerator<ReadEventsResponse> {
+  const { endpoint, service } = link;
   const ended = new AbortController();
   const abort = () => ended.abort();
   signal.addEventListener("abort", abort);
@@ -65,7 +62,10 @@ async function* pages(
     }
   } catch (error) {
     signal.throwIfAborted();
-    throw ended.signal.aborted ? unreachable("timed out", endpoint) : fromRpcError(ConnectError.from(error), endpoint);
+    if (ended.signal.aborted) throw unreachable("timed out", endpoint);
+    const failure = fromRpcError(ConnectError.from(error), endpoint);
+    const isReplaced = failure.reason === "UNKNOWN_CLIENT" && service !== link.service;
+    throw isReplaced ? unreachable("the stream's certificate was replaced", endpoint) : failure;
   } finally {
     clearTimeout(opening);
     signal.removeEventListener("abort", abort);

@@ -6,7 +6,7 @@ import { checkLogged } from "./cards.js";
 import { parseArgument, UsageError, withRequestId } from "./errors.js";
 import { ForwardRequestSchema, RepeatsCheck } from "./gen/tally/v1/forward_pb.js";
 import { IntentAction, IntentKind, KeyPurpose } from "./gen/tally/v1/types_pb.js";
-import { idBytes, type Options, signFields } from "./intent.js";
+import { buildIntent, idBytes, type Options, type Signable } from "./intent.js";
 import type { Nodes } from "./nodes.js";
 import type { Profile } from "./profile.js";
 import { checkRepeats } from "./repeats.js";
@@ -64,7 +64,7 @@ export interface Forwarded {
   idempotencyKey: string;
 }
 
-export function signForward(profile: Profile, forward: Forward, options: Options): SignedForward {
+export function buildForward(profile: Profile, forward: Forward, options: Options): Signable<SignedForward> {
   const { domain, token, route, amount, currency = "", subject = "", repeats, skipRepeatsCheck = false } = forward;
   checkLogged({ domain, token, route, currency, note: options.note ?? "" });
   if (typeof subject !== "string") throw new UsageError("`subject` must be a string");
@@ -81,11 +81,17 @@ export function signForward(profile: Profile, forward: Forward, options: Options
   const commitment = taggedHash("tally/v1/forward-values", salt, subject, ...entries.flat());
   const body = encodeFields(token, route, amount ?? 0, currency, commitment, repeats ? idBytes(repeats) : "");
   const fields = { action: IntentAction.REVEAL, key: domain, kind: IntentKind.KEY_END, purpose: KeyPurpose.TOKENIZE };
-  const { requestId, intent } = signFields(profile, { ...fields, content: encodeFields("forward", body) }, options);
+  const intent = buildIntent(profile, { ...fields, content: encodeFields("forward", body) }, options);
   const values = entries.map(([name, value]) => ({ name, value }));
-  const request = create(ForwardRequestSchema, { intent, salt, subject, values });
+  const request = create(ForwardRequestSchema, { salt, subject, values });
   if (repeats) request.repeatsCheck = skipRepeatsCheck ? RepeatsCheck.SKIPPED : RepeatsCheck.REQUIRED;
-  return { requestId, domain, request: new Secret(toBinary(ForwardRequestSchema, request)) };
+  return {
+    message: intent.message,
+    finish(signature) {
+      request.intent = intent.finish(signature);
+      return { requestId: intent.requestId, domain, request: new Secret(toBinary(ForwardRequestSchema, request)) };
+    },
+  };
 }
 
 export async function sendForward(nodes: Nodes, signed: StoredForward, options: Options): Promise<Forwarded> {

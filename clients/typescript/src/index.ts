@@ -7,6 +7,7 @@ export { Client, type PathOptions } from "./client.js";
 export {
   Denied,
   ForwardInDoubt,
+  IntentSignerError,
   NeedsApproval,
   NotSent,
   Refused,
@@ -27,6 +28,7 @@ export {
   signIntent,
   type TransactionOptions,
 } from "./intent.js";
+export type { IntentSigner } from "./intent-key.js";
 export type { Jwt, JwtParams } from "./jwt.js";
 export type { CreatedKey, HsmKeySpec, KeyInfo, ThresholdKeySpec } from "./keys.js";
 export { Profile } from "./profile.js";

@@ -11,6 +11,7 @@ import {
   KeyPurpose,
   TransactionBodySchema,
 } from "./gen/tally/v1/types_pb.js";
+import { SIGNATURE_BYTES } from "./intent-key.js";
 import type { Profile } from "./profile.js";
 import { encodeFields, hex, sha256 } from "./wire.js";
 
@@ -134,16 +135,32 @@ export function checkPath(path: number[] = []): number[] {
 export const preAuthentication = (payloadType: string, payload: Uint8Array): Uint8Array =>
   Buffer.concat([Buffer.from(`DSSEv1 ${payloadType.length} ${payloadType} ${payload.length} `), payload]);
 
-/** Signs a payload and returns its DSSE envelope. */
+/** A value that lacks only the intent key's signature over `message`. */
+export interface Signable<T> {
+  message: Uint8Array;
+  finish(signature: Uint8Array): T;
+}
+
+export const signNow = <T>(profile: Profile, { message, finish }: Signable<T>): T => finish(profile.sign(message));
+
+export const signAsync = <T>(profile: Profile, { message, finish }: Signable<T>): Promise<T> =>
+  profile.signAsync(message).then(finish);
+
+/** The DSSE envelope of a payload. */
 export function envelope(
-  profile: Profile,
+  { keyId }: Profile,
   bodyType: "intent" | "cancellation" | "outcome",
   payload: Uint8Array,
-): Envelope {
+): Signable<Envelope> {
   const payloadType = `application/vnd.tally.${bodyType}.v1+protobuf`;
-  const signatures = [{ keyId: profile.keyId, signature: profile.sign(preAuthentication(payloadType, payload)) }];
-  return create(EnvelopeSchema, { payload, payloadType, signatures });
+  return {
+    message: preAuthentication(payloadType, payload),
+    finish: (signature) => create(EnvelopeSchema, { payload, payloadType, signatures: [{ keyId, signature }] }),
+  };
 }
+
+const fits = (intent: Signable<Envelope>): boolean =>
+  toBinary(EnvelopeSchema, intent.finish(new Uint8Array(SIGNATURE_BYTES))).length <= ENVELOPE_MAX_BYTES;
 
 function transactionContent({ kind, content }: RequestParams, given: number[][]): Uint8Array {
   const format = FORMATS[kind];
@@ -179,25 +196,25 @@ export function fittedFields(
   const { content } = fields;
   if (!DETACHABLE.includes(params.kind)) return { fields };
   if (content.length > CONTENT_MAX_BYTES) throw new UsageError("the content exceeds 16 MiB; split it");
-  const fits =
-    content.length < ENVELOPE_MAX_BYTES && build(profile, fields, options).bytes.length <= ENVELOPE_MAX_BYTES;
-  if (fits) return { fields };
+  if (content.length < ENVELOPE_MAX_BYTES && fits(build(profile, fields, options))) return { fields };
   const reference = { content: undefined, contentSha256: sha256(content), contentSize: BigInt(content.length) };
   return { fields: { ...fields, ...reference }, detached: content };
 }
 
 /** Builds and signs the intent of a signing request. Generates a request ID if `options` has none. */
 export function signIntent(profile: Profile, params: RequestParams, options: TransactionOptions, nowMs = Date.now()) {
-  return signFields(profile, signingFields(params, options), options, nowMs);
+  const unsigned = buildIntent(profile, signingFields(params, options), options, nowMs);
+  const intent = signNow(profile, unsigned);
+  return { requestId: unsigned.requestId, intent, bytes: toBinary(EnvelopeSchema, intent) };
 }
 
-/** Builds and signs an intent of any action. */
-export function signFields(profile: Profile, fields: IntentFields, options: Options, nowMs = Date.now()) {
-  const signed = build(profile, fields, options, nowMs);
-  if (signed.bytes.length > ENVELOPE_MAX_BYTES) {
+/** Builds an intent of any action. */
+export function buildIntent(profile: Profile, fields: IntentFields, options: Options, nowMs = Date.now()) {
+  const unsigned = build(profile, fields, options, nowMs);
+  if (!fits(unsigned)) {
     throw new UsageError("the request exceeds 64 KiB; only transactions, typed data and payment files may be larger");
   }
-  return signed;
+  return unsigned;
 }
 
 function build(profile: Profile, fields: IntentFields, options: Options, nowMs = Date.now()) {
@@ -225,8 +242,8 @@ function build(profile: Profile, fields: IntentFields, options: Options, nowMs =
     note,
   });
   // `toBinary` produces the canonical encoding that nodes require: fields sorted by number, defaults omitted.
-  const intent = envelope(profile, "intent", toBinary(IntentBodySchema, body));
-  return { requestId: hex(body.requestId), intent, bytes: toBinary(EnvelopeSchema, intent) };
+  const payload = toBinary(IntentBodySchema, body);
+  return { requestId: hex(body.requestId), payload, ...envelope(profile, "intent", payload) };
 }
 
 /** @deprecated Use `RequestParams`. */

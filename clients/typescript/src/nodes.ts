@@ -14,7 +14,7 @@ import { PolicyService } from "./gen/tally/v1/policy_pb.js";
 import { SigningService } from "./gen/tally/v1/signing_pb.js";
 import { TokenService } from "./gen/tally/v1/token_pb.js";
 import { KeyWrapService } from "./gen/tally/v1/wrap_pb.js";
-import type { Profile } from "./profile.js";
+import type { Profile, Tls } from "./profile.js";
 
 /** The default total timeout of a call, and the timeout of one read. */
 export const [CALL_MS, READ_MS] = [45_000, 5_000];
@@ -38,10 +38,10 @@ const RESPONSE_MAX_BYTES = 32 * 1024 * 1024;
 /** An event stream may be idle for hours, so only a ping shows that its connection is lost. */
 const PING_MS = 15_000;
 
-function connect(profile: Profile, endpoint: string) {
+function connect(tls: Tls, endpoint: string) {
   // A node serves 100 calls on a connection. Forwards and event streams get their own, so that they block no others.
-  const quick = new Http2SessionManager(endpoint, {}, profile.tls());
-  const slow = new Http2SessionManager(endpoint, { pingIntervalMs: PING_MS }, profile.tls());
+  const quick = new Http2SessionManager(endpoint, {}, tls);
+  const slow = new Http2SessionManager(endpoint, { pingIntervalMs: PING_MS }, tls);
   const over = (sessionManager: Http2SessionManager) =>
     createGrpcTransport({ baseUrl: endpoint, sessionManager, readMaxBytes: RESPONSE_MAX_BYTES });
   const transport = over(quick);
@@ -96,8 +96,17 @@ export class Nodes {
   readonly #preferredNode = new Map<string, number>();
   #closing = new AbortController();
 
-  constructor(readonly profile: Profile) {
-    this.links = profile.endpoints.map((endpoint) => connect(profile, endpoint));
+  constructor(
+    readonly profile: Profile,
+    public tls = profile.tls(),
+  ) {
+    this.links = profile.endpoints.map((endpoint) => connect(tls, endpoint));
+  }
+
+  /** Takes over the connections of `renewed`. The old ones finish their calls, and Connect closes them when idle. */
+  adopt(renewed: Nodes): void {
+    this.tls = renewed.tls;
+    for (const [index, link] of this.links.entries()) Object.assign(link, renewed.links[index]);
   }
 
   /** Aborts at the next `close`. */

@@ -1,23 +1,14 @@
 // The client's identity and node endpoints, from the same profile.toml that `tally` reads.
 
-import { createECDH, createPrivateKey, createPublicKey, type KeyObject, sign } from "node:crypto";
 import { closeSync, existsSync, fstatSync, openSync, readFileSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import { parse, type TomlError } from "smol-toml";
 import { UsageError } from "./errors.js";
-
-/** The order of P-256 (FIPS 186-5). Nodes accept only low-s signatures. */
-const P256_ORDER = 0xffffffff00000000ffffffffffffffffbce6faada7179e84f3b9cac2fc632551n;
-
-/** The PKCS #8 prefixes that precede a 32-byte private key (RFC 8410, RFC 5915). */
-const PKCS8 = {
-  ed25519: "302e020100300506032b657004220420",
-  p256: "3041020100301306072a8648ce3d020106082a8648ce3d030107042730250201010420",
-};
+import { callbackKey, type IntentKey, type IntentSigner, localKey } from "./intent-key.js";
 
 const STRING_FIELDS = ["tenant", "client", "cluster", "ca", "cert", "key", "intent_key"];
 
-/** `ca`, `cert` and `key` are PEM. `intentKey` is the content of a file from `tally keyfile new`. */
+/** `ca`, `cert` and `key` are PEM. `intentKey` is the content of a file from `tally keyfile new`, or a signer. */
 export interface Settings {
   tenant: string;
   client: string;
@@ -26,8 +17,10 @@ export interface Settings {
   ca: string;
   cert: string;
   key: string;
-  intentKey: string;
+  intentKey: string | IntentSigner;
 }
+
+export type Tls = ReturnType<Profile["tls"]>;
 
 /** A client profile. Keys are stored in private fields, so logging a profile does not reveal them. */
 export class Profile {
@@ -36,7 +29,8 @@ export class Profile {
   /** The public intent key, in roster format. */
   readonly keyId: string;
   readonly #tls: { ca: string; cert: string; key: string };
-  readonly #intentKey: KeyObject;
+  readonly #intentKey: IntentKey;
+  #readFile?: (name: string) => string;
 
   constructor({ tenant, client, cluster, endpoints, ca, cert, key, intentKey }: Settings) {
     for (const [name, value] of Object.entries({ tenant, client, cluster })) {
@@ -45,23 +39,17 @@ export class Profile {
     if (!Array.isArray(endpoints) || !endpoints.length || !endpoints.every((url) => `${url}`.startsWith("https://"))) {
       throw new UsageError('`endpoints` must be a list of URLs such as "https://127.0.0.1:7101"');
     }
-    const [, kind, digits] = /^(ed25519|p256):([0-9a-fA-F]{64})$/.exec(intentKey.trim()) ?? [];
-    if (!digits) throw new UsageError("`intent_key` must hold one line: `ed25519:` or `p256:` and 64 hex digits");
-    const der = Buffer.from(PKCS8[kind as keyof typeof PKCS8] + digits, "hex");
-    this.#intentKey = createPrivateKey({ key: der, format: "der", type: "pkcs8" });
-    if (kind === "p256") {
-      const curve = createECDH("prime256v1");
-      curve.setPrivateKey(digits, "hex");
-      this.keyId = `p256:${curve.getPublicKey("hex", "compressed")}`;
-    } else {
-      const { x = "" } = createPublicKey(this.#intentKey).export({ format: "jwk" });
-      this.keyId = `ed25519:${Buffer.from(x, "base64url").toString("hex")}`;
-    }
+    this.#intentKey = typeof intentKey === "string" ? localKey(intentKey) : callbackKey(intentKey);
+    this.keyId = this.#intentKey.id;
     [this.names, this.endpoints, this.#tls] = [{ tenant, client, cluster }, [...endpoints], { ca, cert, key }];
   }
 
-  /** Reads a profile. The path defaults to TALLY_PROFILE, then to client/profile.toml. */
-  static load(given: string | undefined = process.env.TALLY_PROFILE): Profile {
+  /** Reads a profile. The path defaults to TALLY_PROFILE, then to client/profile.toml. `intentSigner` signs in place of
+   * the profile's `intent_key`. */
+  static load(
+    given: string | undefined = process.env.TALLY_PROFILE,
+    options: { intentSigner?: IntentSigner } = {},
+  ): Profile {
     const path = given || "client/profile.toml";
     if (!given && !existsSync(path)) {
       throw new UsageError(`cannot read ${path}; set TALLY_PROFILE to the path of the client's profile`);
@@ -81,8 +69,9 @@ export class Profile {
       if (typeof value !== "string") throw new UsageError(`${path}: \`${name}\` is missing or is not a string`);
       return value;
     };
-    const file = (name: string) => read(resolve(dirname(path), text(name)), name.endsWith("key"));
-    return new Profile({
+    const folder = resolve(dirname(path));
+    const file = (name: string) => read(resolve(folder, text(name)), name.endsWith("key"));
+    const profile = new Profile({
       tenant: text("tenant"),
       client: text("client"),
       cluster: text("cluster"),
@@ -90,18 +79,28 @@ export class Profile {
       ca: file("ca"),
       cert: file("cert"),
       key: file("key"),
-      intentKey: file("intent_key"),
+      intentKey: options.intentSigner ?? file("intent_key"),
     });
+    profile.#readFile = file;
+    return profile;
   }
 
   tls = () => ({ ...this.#tls, minVersion: "TLSv1.3" as const });
 
+  /** Like `tls`, with the present content of the files. */
+  readTls(): Tls {
+    const file = this.#readFile;
+    if (!file) throw new UsageError("only a profile from `Profile.load` has certificates to reload");
+    return { ...this.tls(), ca: file("ca"), cert: file("cert"), key: file("key") };
+  }
+
   sign(message: Uint8Array): Uint8Array {
-    if (this.#intentKey.asymmetricKeyType === "ed25519") return sign(null, message, this.#intentKey);
-    const digits = sign("sha256", message, { key: this.#intentKey, dsaEncoding: "ieee-p1363" }).toString("hex");
-    const s = BigInt(`0x${digits.slice(64)}`);
-    const low = s > P256_ORDER / 2n ? P256_ORDER - s : s;
-    return Buffer.from(digits.slice(0, 64) + low.toString(16).padStart(64, "0"), "hex");
+    return this.#intentKey.sign(message);
+  }
+
+  /** Like `sign`, but also works with an `IntentSigner`. */
+  signAsync(message: Uint8Array): Promise<Uint8Array> {
+    return this.#intentKey.signAsync(message);
   }
 }
 

@@ -5,7 +5,7 @@ import { lookupError, Refused, silentNodes, Unavailable, UsageError, unreachable
 import { OutcomeBodySchema } from "./gen/tally/v1/activity_pb.js";
 import { CancellationBodySchema, type Request as ProtoRequest, type SignResponse } from "./gen/tally/v1/signing_pb.js";
 import { IntentAction } from "./gen/tally/v1/types_pb.js";
-import { envelope, idBytes } from "./intent.js";
+import { envelope, idBytes, signAsync } from "./intent.js";
 import { ATTEMPT_MS, CALL_MS, type Nodes, READ_MS } from "./nodes.js";
 import { hex } from "./wire.js";
 
@@ -120,7 +120,7 @@ export async function cancel(nodes: Nodes, id: string): Promise<void> {
   const action = ACTIONS.get(name) ?? IntentAction.SIGN;
   const fields = { ...nodes.profile.names, requestId: idBytes(id), intentDigest, key, action };
   const body = toBinary(CancellationBodySchema, create(CancellationBodySchema, fields));
-  const cancellation = envelope(nodes.profile, "cancellation", body);
+  const cancellation = await signAsync(nodes.profile, envelope(nodes.profile, "cancellation", body));
   await nodes.call(key, (service, call) => service.cancelRequest({ cancellation }, call), CALL_MS);
 }
 
@@ -133,7 +133,7 @@ export async function reportOutcome(nodes: Nodes, id: string, name: Outcome, ref
   const { intentDigest } = await findRequest(nodes, id);
   const fields = { requestId: idBytes(id), intentDigest, progress, transaction: reference, atMs: BigInt(Date.now()) };
   const body = toBinary(OutcomeBodySchema, create(OutcomeBodySchema, { ...nodes.profile.names, ...fields }));
-  const outcome = envelope(nodes.profile, "outcome", body);
+  const outcome = await signAsync(nodes.profile, envelope(nodes.profile, "outcome", body));
   // Nodes do not pass outcomes on to each other.
   const results = await Promise.allSettled(
     nodes.links.map((link) =>

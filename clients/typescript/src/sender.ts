@@ -7,12 +7,14 @@ import type { CallOptions } from "@connectrpc/connect";
 import { Denied, NeedsApproval, NotSent, Refused, Unavailable, withRequestId } from "./errors.js";
 import { type Envelope, IntentAction, IntentBodySchema } from "./gen/tally/v1/types_pb.js";
 import {
+  buildIntent,
   DEFAULT_VALIDITY_MS,
   DEFAULT_WINDOW_MS,
   type IntentFields,
   idBytes,
   type Options,
-  signFields,
+  type Signable,
+  signAsync,
 } from "./intent.js";
 import { CALL_MS, type Nodes, READ_MS, type Service } from "./nodes.js";
 import { hex, sha256 } from "./wire.js";
@@ -111,7 +113,9 @@ export class Sender {
     const same = earlier && fingerprintOf(prepare(earlier.seed).fields) === earlier.fingerprint ? earlier : undefined;
     const seed = same?.seed ?? { nowMs: Date.now(), salt: randomBytes(SALT_BYTES) };
     const call = prepare(seed);
-    let intent = same?.intent ?? (await this.#sign(call.fields, { ...options, requestId }));
+    const sign = (unsigned: Signable<Envelope>) =>
+      withRequestId(requestId, () => signAsync(this.nodes.profile, unsigned));
+    let intent = same?.intent ?? (await sign(await this.#build(call.fields, { ...options, requestId })));
     const keep = (error?: unknown) => {
       // After a conflict, the ID belongs to another envelope, which may be the one that is kept.
       if (hasReason(error, "REQUEST_ID_CONFLICT") && !same) return;
@@ -125,12 +129,12 @@ export class Sender {
     };
     return withRequestId(requestId, async () => {
       const response = await this.#deliver(call, intent, options)
-        .catch((error) => {
+        .catch(async (error) => {
           // More than a day means that the rule's approval window is shorter. Five minutes would not do for approvers.
           const validForMs = options.validForMs ?? options.waitMs ?? 0;
           if (!hasReason(error, "VALIDITY_TOO_LONG") || validForMs > DEFAULT_WINDOW_MS) throw error;
           // No rule requires approval after all. This error does not consume the request ID.
-          intent = this.#signShort(call.fields, { ...options, requestId });
+          intent = await sign(this.#buildShort(call.fields, { ...options, requestId }));
           return this.#deliver(call, intent, options);
         })
         .catch((error) => {
@@ -149,15 +153,15 @@ export class Sender {
     return untilApproved(call.isCompletedByNodes ? 0 : waitMs, attempt);
   }
 
-  #signShort(fields: IntentFields, options: Options): Envelope {
-    return signFields(this.nodes.profile, fields, { ...options, validForMs: DEFAULT_VALIDITY_MS }).intent;
+  #buildShort(fields: IntentFields, options: Options) {
+    return buildIntent(this.nodes.profile, fields, { ...options, validForMs: DEFAULT_VALIDITY_MS });
   }
 
   /** Nodes allow a long validity only if approval is required. Simulating first avoids logging an error. */
-  async #sign(fields: IntentFields, options: Options): Promise<Envelope> {
-    const { intent } = signFields(this.nodes.profile, fields, options);
+  async #build(fields: IntentFields, options: Options): Promise<Signable<Envelope>> {
+    const intent = buildIntent(this.nodes.profile, fields, options);
     if ((options.validForMs ?? options.waitMs ?? 0) <= DEFAULT_VALIDITY_MS) return intent;
-    const short = this.#signShort(fields, options);
+    const short = this.#buildShort(fields, options);
     if (!APPROVABLE.some((action) => action === fields.action)) return short;
     return this.nodes
       .call(fields.key, (service, call) => service.simulate({ intent: short.payload }, call), READ_MS)

@@ -1,5 +1,7 @@
 // Makes one call of the installed package for each line of input. ../../test/scenarios.py describes the protocol.
 
+import { execFileSync } from "node:child_process";
+import { createHash } from "node:crypto";
 import { createInterface } from "node:readline";
 import * as tally from "@tigertally/client";
 import { signPsbt } from "@tigertally/client/bitcoin";
@@ -10,15 +12,23 @@ import { signTronTransaction } from "@tigertally/client/tron";
 /** The machine may be busy. */
 const TIMEOUT_MS = 180_000;
 
-const client = tally.Client.fromProfile();
 const bytes = (hex) => Buffer.from(hex, "hex");
+const { INTENT_SIGNER: program, INTENT_PUBLIC_KEY: publicKey } = process.env;
+const intentSigner = program && {
+  publicKey: bytes(publicKey),
+  async sign(message) {
+    const input = program.endsWith("ed25519") ? message : createHash("sha256").update(message).digest();
+    return execFileSync("sh", [program], { input });
+  },
+};
+const client = new tally.Client(tally.Profile.load(undefined, { intentSigner }));
 const pinned = ({ key, address, path }) => ({ key, address, path });
 
 /** An application stores each signed forward, because only those bytes can repeat it. */
 const forwards = new Map();
 
-function forward({ domain, token, route, amount, currency, subject, parameters: values }, options) {
-  const fresh = client.signForward({ domain, token, route, amount, currency, subject, values }, options);
+async function forward({ domain, token, route, amount, currency, subject, parameters: values }, options) {
+  const fresh = await client.signForwardAsync({ domain, token, route, amount, currency, subject, values }, options);
   if (!forwards.has(fresh.requestId)) forwards.set(fresh.requestId, fresh);
   return client.forward(forwards.get(fresh.requestId), options);
 }
@@ -48,8 +58,8 @@ const calls = {
     client.signMessage(key, bytes(public_key), bytes(message), { ...options, path }),
   sign_digest: ({ key, public_key, digest }, options) =>
     client.signDigest(key, bytes(public_key), bytes(digest), options),
-  sign_jwt: ({ key, public_key, algorithm, claims, lifetime }, options) =>
-    client.signJwt(key, bytes(public_key), { algorithm, claims, lifetimeSeconds: lifetime }, options),
+  sign_jwt: ({ key, public_key, algorithm, claims, lifetime, header }, options) =>
+    client.signJwt(key, bytes(public_key), { algorithm, claims, lifetimeSeconds: lifetime, ...header }, options),
   create_key: ({ name, scheme, purpose, threshold, hsm, home }, options) =>
     client.createKey(name, { scheme, purpose, threshold, hsm, home }, options),
   get_key: ({ key }) => client.getKey(key),
@@ -72,6 +82,12 @@ const calls = {
   request: ({ request_id }) => client.request(request_id),
   cancel: ({ request_id }) => client.cancel(request_id).then(() => ({})),
   events,
+  ticket: async ({ address, domain, subject }) => ({ ticket: await client.ticketAsync(address, domain, subject) }),
+  reload_certificates: async () => ({ reloaded: await client.reloadCertificates() }),
+  watch_certificates() {
+    client.watchCertificates((error) => console.error(error?.message ?? "reloaded"));
+    return {};
+  },
   proof: async ({ request_id }) => ({ proof: (await client.proof(request_id, { waitMs: TIMEOUT_MS })).text }),
 };
 
@@ -93,6 +109,7 @@ const CLASSES = {
   unavailable: tally.Unavailable,
   refused: tally.Refused,
   wrong_answer: tally.WrongAnswer,
+  intent_signer: tally.IntentSignerError,
   usage: tally.UsageError,
 };
 

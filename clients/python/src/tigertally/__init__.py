@@ -6,6 +6,7 @@ from .client import Client
 from .errors import (
     Denied,
     ForwardInDoubt,
+    IntentSignerError,
     NeedsApproval,
     NotSent,
     Refused,
@@ -17,6 +18,7 @@ from .errors import (
 )
 from .events import Event, EventOptions
 from .intent import Intent, Kind, Options, Order, RequestParams, SignedIntent
+from .intent_signer import IntentSigner
 from .jwt import Jwt
 from .keys import Address, Key
 from .profile import Profile
@@ -37,6 +39,8 @@ __all__ = [
     "ForwardInDoubt",
     "Forwarded",
     "Intent",
+    "IntentSigner",
+    "IntentSignerError",
     "Jwt",
     "Key",
     "Kind",

@@ -5,12 +5,15 @@ from abc import ABC, abstractmethod
 from typing import Self
 
 from . import cards
-from .intent import DEFAULT_VALIDITY_SECONDS, Options
+from ._session import Session
+from ._transport import BlockingTransport
+from .intent import DEFAULT_VALIDITY_SECONDS
 from .profile import Profile
 
 
 class BaseClient(ABC):
     profile: Profile
+    _session: Session
 
     @abstractmethod
     def __init__(self, profile: Profile) -> None: ...
@@ -25,7 +28,7 @@ class BaseClient(ABC):
 
         `form` is the shop's address at `tally-collect`, such as "https://pay.example.com/shops/books".
         """
-        return cards.sign_ticket(self.profile, form, domain, subject, return_url)
+        return BlockingTransport.run(cards.sign_ticket(self._session, form, domain, subject, return_url))
 
     def sign_forward(
         self,
@@ -36,7 +39,5 @@ class BaseClient(ABC):
         valid_for: float = DEFAULT_VALIDITY_SECONDS,
     ) -> cards.SignedForward:
         """Signs a forward, and sends nothing. Sign each request ID once: a second result would conflict with the first."""
-        options: Options = {"note": note, "valid_for": valid_for}
-        return cards.sign_forward(
-            self.profile, forward, options | {"request_id": request_id} if request_id else options
-        )
+        steps = cards.sign_forward(self._session, forward, request_id=request_id, note=note, valid_for=valid_for)
+        return BlockingTransport.run(steps)

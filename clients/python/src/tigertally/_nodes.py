@@ -9,7 +9,7 @@ from typing import Any, cast
 import grpc
 
 from ._contract import decode, encode, path_of
-from ._steps import Sleep, Steps, Wait
+from ._steps import Close, Sleep, Steps, Wait
 from ._transport import Lane, Transport
 from .errors import Refused, Unreachable, from_rpc_error, unreachable
 
@@ -41,6 +41,14 @@ class Nodes:
     def __init__(self, endpoints: Sequence[str], transport: Transport) -> None:
         self.endpoints, self.transport = list(endpoints), transport
         self._preferred_node: dict[str, int] = {}
+        self.spare: set[Transport] = set()
+        """Transports with replaced or refused certificates. A later reload closes those whose calls have ended."""
+        self.is_closed = False
+
+    def close(self) -> Steps[None]:
+        self.is_closed = True
+        for transport in (self.transport, *self.spare):
+            yield Close(transport)
 
     def _is_alive(self, endpoint: str) -> Steps[bool]:
         check = self.transport.start(endpoint, Lane.CALLS, "/grpc.health.v1.Health/Check", b"", _PROBE_SECONDS, None)

@@ -10,7 +10,7 @@ from ._nodes import READ_SECONDS
 from ._session import Session, about
 from ._steps import Steps
 from .errors import Refused, Unavailable, UsageError, WrongAnswer, lookup_error, silent_nodes
-from .intent import CANCELLATION_TYPE, Action, envelope, id_bytes
+from .intent import CANCELLATION_TYPE, Action, id_bytes, sign_envelope
 from .profile import Profile
 from .results import Request, decode_request
 
@@ -61,7 +61,8 @@ def cancel(session: Session, /, request_id: str) -> Steps[None]:
     action = _CANCELLED_ACTIONS.get(status.action, Action.SIGN)
     fields = _naming(session.profile, status.request_id, status.intent_digest)
     body = encode("CancellationBody", **fields, key=status.key, action=action)
-    query = encode("CancelRequestRequest", cancellation=_signed(session.profile, CANCELLATION_TYPE, body))
+    cancellation = yield from _signed(session.profile, CANCELLATION_TYPE, body)
+    query = encode("CancelRequestRequest", cancellation=cancellation)
     with about(status.request_id):
         yield from session.nodes.call(status.key, "CancelRequest", query)
 
@@ -81,7 +82,9 @@ def report_outcome(
     status = yield from request(session, request_id)
     now_ms = time.time_ns() // 1_000_000
     body = outcome_body(session.profile, status.request_id, status.intent_digest, outcome, reference, now_ms)
-    query, errors = encode("ReportOutcomeRequest", outcome=_signed(session.profile, _OUTCOME_TYPE, body)), {}
+    signed = yield from _signed(session.profile, _OUTCOME_TYPE, body)
+    query = encode("ReportOutcomeRequest", outcome=signed)
+    errors = {}
     with about(status.request_id):
         for endpoint in session.nodes.endpoints:
             try:
@@ -103,5 +106,5 @@ def _naming(profile: Profile, request_id: str, intent_digest: bytes) -> dict[str
     return {**signer, "request_id": id_bytes(request_id), "intent_digest": intent_digest}
 
 
-def _signed(profile: Profile, payload_type: str, body: bytes) -> Any:
-    return decode("Envelope", envelope(profile, payload_type, body))
+def _signed(profile: Profile, payload_type: str, body: bytes) -> Steps[Any]:
+    return decode("Envelope", (yield from sign_envelope(profile, payload_type, body)))

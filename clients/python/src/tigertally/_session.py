@@ -15,7 +15,16 @@ from ._nodes import POLL_SECONDS, READ_SECONDS, Nodes
 from ._steps import Sleep, Steps
 from ._transport import Transport
 from .errors import Denied, NeedsApproval, NotSent, Refused, TallyError, Unavailable
-from .intent import DEFAULT_VALIDITY_SECONDS, DEFAULT_WINDOW_SECONDS, Options, SignedIntent, id_bytes, sign_fields
+from .intent import (
+    DEFAULT_VALIDITY_SECONDS,
+    DEFAULT_WINDOW_SECONDS,
+    INTENT_TYPE,
+    Options,
+    UnsignedIntent,
+    build_intent,
+    id_bytes,
+    sign_envelope,
+)
 from .profile import Profile
 
 # The number of intents that a client keeps, of unfinished and of finished requests each. Only the identical envelope
@@ -49,8 +58,8 @@ class Draft:
     def fingerprint(self) -> bytes:
         return hashlib.sha256(self.identity or encode("IntentBody", **self.intent)).digest()
 
-    def encode(self, intent: SignedIntent) -> bytes:
-        return encode(f"{self.method}Request", intent=decode("Envelope", intent.envelope), **self.beside)
+    def encode(self, envelope: bytes) -> bytes:
+        return encode(f"{self.method}Request", intent=decode("Envelope", envelope), **self.beside)
 
 
 @dataclass(frozen=True)
@@ -95,17 +104,19 @@ class Session:
         """
         has_own_id, options = "request_id" in options, with_id(options)
         request_id, seed = options["request_id"], Seed()
-        # Signing first validates the options, even if the call then resumes.
+        # Building first validates the options, even if the call then resumes.
         draft = build(seed)
-        intent = sign_fields(self.profile, draft.intent, options)
-        earlier = self._unfinished.get(request_id) or self._finished.get(request_id)
-        if earlier and (rebuilt := build(earlier.seed)).fingerprint() == earlier.fingerprint:
-            draft, seed = rebuilt, earlier.seed
-            intent = SignedIntent(request_id, earlier.envelope, intent.detached if earlier.is_detached else b"")
-        elif draft.method == "Sign" and _validity(options) > DEFAULT_VALIDITY_SECONDS and not intent.detached:
-            short = sign_fields(self.profile, draft.intent, options | {"valid_for": DEFAULT_VALIDITY_SECONDS})
-            intent = intent if (yield from self._may_need_approval(draft, short)) else short
-        kept = _Kept(draft.fingerprint(), seed, intent.envelope, bool(intent.detached))
+        intent = build_intent(self.profile, draft.intent, options)
+        if not (kept := self._resumable(request_id, build)):
+            envelope = yield from self._sign(draft, intent, options)
+            # A concurrent call with the same arguments may have been signed first.
+            kept = self._resumable(request_id, build) or _Kept(
+                draft.fingerprint(), seed, envelope, bool(intent.detached)
+            )
+        if kept.seed is not seed:
+            draft = build(kept.seed)
+        detached = intent.detached if kept.is_detached else b""
+        earlier = self._earlier(request_id)
         # A call with other arguments displaces the kept envelope only once a node has accepted its own.
         keeps, is_finished = earlier is None or earlier.fingerprint == kept.fingerprint, False
         if keeps:
@@ -113,10 +124,8 @@ class Session:
         try:
             with about(request_id):
                 wait, key = options.get("wait", 0) if resend else 0, str(draft.intent["key"])
-                request, timeout = draft.encode(intent), options.get("timeout")
-                response = yield from self.send(
-                    key, draft.method, request, wait, timeout, intent.detached, draft.is_large
-                )
+                request, timeout = draft.encode(kept.envelope), options.get("timeout")
+                response = yield from self.send(key, draft.method, request, wait, timeout, detached, draft.is_large)
             keeps = is_finished = True
             return Answer(request_id, draft, response)
         except Refused as error:
@@ -159,9 +168,23 @@ class Session:
                     raise
             yield Sleep(max(0, min(POLL_SECONDS, deadline - time.monotonic())))
 
-    def _may_need_approval(self, draft: Draft, intent: SignedIntent) -> Steps[bool]:
+    def _earlier(self, request_id: str) -> _Kept | None:
+        return self._unfinished.get(request_id) or self._finished.get(request_id)
+
+    def _resumable(self, request_id: str, build: Callable[[Seed], Draft]) -> _Kept | None:
+        earlier = self._earlier(request_id)
+        return earlier if earlier and build(earlier.seed).fingerprint() == earlier.fingerprint else None
+
+    def _sign(self, draft: Draft, intent: UnsignedIntent, options: Options) -> Steps[bytes]:
+        if draft.method == "Sign" and _validity(options) > DEFAULT_VALIDITY_SECONDS and not intent.detached:
+            short = build_intent(self.profile, draft.intent, options | {"valid_for": DEFAULT_VALIDITY_SECONDS})
+            intent = intent if (yield from self._may_need_approval(draft, short)) else short
+        with about(intent.request_id):
+            return (yield from sign_envelope(self.profile, INTENT_TYPE, intent.payload))
+
+    def _may_need_approval(self, draft: Draft, intent: UnsignedIntent) -> Steps[bool]:
         """Nodes allow a long validity only if approval is required. Simulating first avoids logging an error."""
-        request = encode("SimulateRequest", intent=decode("Envelope", intent.envelope).payload)
+        request = encode("SimulateRequest", intent=intent.payload)
         try:
             response = yield from self.nodes.call(str(draft.intent["key"]), "Simulate", request, READ_SECONDS)
         except Refused:

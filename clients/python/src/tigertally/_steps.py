@@ -1,12 +1,14 @@
 """The I/O that a call needs, as values.
 
 Each call is written once, as a generator that yields these steps. `Client` performs them by blocking, and
-`AsyncClient` by awaiting. A failed step is raised inside the generator as `grpc.RpcError`.
+`AsyncClient` by awaiting. A failed step is raised inside the generator as `grpc.RpcError` or `IntentSignerError`.
 """
 
 from collections.abc import Generator
 from dataclasses import dataclass
 from typing import Any, TypeAlias, TypeVar
+
+from .profile import Profile
 
 
 @dataclass(frozen=True)
@@ -29,6 +31,19 @@ class Read:
     stream: Any
 
 
+@dataclass(frozen=True)
+class Sign:
+    """Evaluates to the result of `Profile.sign`."""
+
+    profile: Profile
+    message: bytes
+
+
+@dataclass(frozen=True)
+class Close:
+    transport: Any
+
+
 Result = TypeVar("Result")
-Step: TypeAlias = Sleep | Wait | Read
+Step: TypeAlias = Sleep | Wait | Read | Sign | Close
 Steps: TypeAlias = Generator[Step, Any, Result]

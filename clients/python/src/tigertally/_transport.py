@@ -8,15 +8,18 @@ from abc import ABC, abstractmethod
 from contextlib import closing
 from enum import Enum, auto
 from typing import Any, cast
+from weakref import WeakSet
 
 import grpc
 import grpc.aio
 
-from ._steps import Read, Result, Sleep, Step, Steps, Wait
-from .errors import UsageError
+from ._steps import Close, Read, Result, Sign, Sleep, Step, Steps, Wait
+from .errors import IntentSignerError, UsageError
 from .profile import Profile
 
 Metadata = tuple[tuple[str, str], ...] | None
+
+_STEP_ERRORS = (grpc.RpcError, IntentSignerError)
 
 _OPTIONS = [
     ("grpc.enable_retries", 0),
@@ -46,6 +49,8 @@ class Lane(Enum):
 
 class Transport(ABC):
     def __init__(self, profile: Profile) -> None:
+        self.profile = profile
+        self._calls: WeakSet[Any] = WeakSet()
         self._tls = grpc.ssl_channel_credentials(profile.ca, profile.key, profile.cert)
         self._channels: dict[tuple[int, str, Lane], Any] = {}
         self._lock = threading.Lock()
@@ -60,7 +65,15 @@ class Transport(ABC):
 
     def stream(self, endpoint: str, path: str, request: bytes) -> Any:
         """Opens a stream for `Read`. The result has the method `cancel`."""
-        return self._channel(endpoint, Lane.EVENTS).unary_stream(path)(request)
+        return self._track(self._channel(endpoint, Lane.EVENTS).unary_stream(path)(request))
+
+    def is_in_use(self) -> bool:
+        """Whether anything still refers to one of its calls."""
+        return bool(self._calls)
+
+    def _track(self, call: Any) -> Any:
+        self._calls.add(call)
+        return call
 
     def _channel(self, endpoint: str, lane: Lane) -> Any:
         # A channel inherited across `fork` hangs (grpc/grpc#13873), so each process opens its own.
@@ -81,13 +94,15 @@ class BlockingTransport(Transport):
         return grpc.secure_channel(address, self._tls, options)
 
     def start(self, endpoint: str, lane: Lane, path: str, request: bytes, seconds: float, metadata: Metadata) -> Any:
-        return self._channel(endpoint, lane).unary_unary(path).future(request, timeout=seconds, metadata=metadata)
+        method = self._channel(endpoint, lane).unary_unary(path)
+        return self._track(method.future(request, timeout=seconds, metadata=metadata))
 
     def close(self) -> None:
         for channel in self._take_channels():
             channel.close()
 
-    def run(self, steps: Steps[Result]) -> Result:
+    @classmethod
+    def run(cls, steps: Steps[Result]) -> Result:
         with closing(steps):
             outcome = None
             while True:
@@ -96,11 +111,12 @@ class BlockingTransport(Transport):
                 except StopIteration as end:
                     return cast(Result, end.value)
                 try:
-                    outcome = self._perform(step)
-                except grpc.RpcError as error:
+                    outcome = cls._perform(step)
+                except _STEP_ERRORS as error:
                     outcome = error
 
-    def _perform(self, step: Step) -> Any:
+    @staticmethod
+    def _perform(step: Step) -> Any:
         match step:
             case Sleep(seconds):
                 return time.sleep(seconds)
@@ -111,6 +127,10 @@ class BlockingTransport(Transport):
                     return None
             case Read(stream):
                 return next(stream, None)
+            case Sign(profile, signed):
+                return profile.sign(signed)
+            case Close(transport):
+                return transport.close()
 
 
 class AsyncTransport(Transport):
@@ -124,7 +144,7 @@ class AsyncTransport(Transport):
         task = asyncio.create_task(call())
         # Marks the error as seen, so that asyncio does not log that of an abandoned attempt.
         task.add_done_callback(lambda done: done.cancelled() or done.exception())
-        return task
+        return self._track(task)
 
     async def close(self) -> None:
         for channel in self._take_channels():
@@ -141,7 +161,7 @@ class AsyncTransport(Transport):
                     return cast(Result, end.value)
                 try:
                     outcome = await self._perform(step)
-                except grpc.RpcError as error:
+                except _STEP_ERRORS as error:
                     outcome = error
                 except asyncio.CancelledError:
                     # grpc.aio raises this for a closed channel too, which must not look like a cancelled task.
@@ -159,7 +179,11 @@ class AsyncTransport(Transport):
             case Read(stream):
                 message = await stream.read()
                 return message if isinstance(message, bytes) else None
+            case Sign(profile, signed):
+                return await profile.sign_async(signed)
+            case Close(transport):
+                return await transport.close()
 
 
 def _resume(steps: Steps[Result], outcome: object) -> Step:
-    return steps.throw(outcome) if isinstance(outcome, grpc.RpcError) else steps.send(outcome)
+    return steps.throw(outcome) if isinstance(outcome, _STEP_ERRORS) else steps.send(outcome)

@@ -5,7 +5,7 @@ from collections.abc import AsyncGenerator, Callable, Coroutine
 from contextlib import closing
 from typing import Any, Concatenate, ParamSpec, Self, Unpack
 
-from . import _chains, _requests, _signing, cards, jwt, keys, wrapping
+from . import _certificates, _chains, _requests, _signing, cards, jwt, keys, wrapping
 from ._base import BaseClient
 from ._session import Session
 from ._steps import Result, Steps
@@ -39,13 +39,16 @@ class AsyncClient(BaseClient):
         self.profile, self._session = profile, Session(profile, self._transport)
 
     async def close(self) -> None:
-        await self._transport.close()
+        await self._transport.run(self._session.nodes.close())
 
     async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *_: object) -> None:
         await self.close()
+
+    reload_certificates = _awaitable(_certificates.reload_certificates)
+    watch_certificates = _awaitable(_certificates.watch_certificates)
 
     sign = _awaitable(_signing.sign)
     sign_message = _awaitable(_signing.sign_message)
@@ -72,6 +75,8 @@ class AsyncClient(BaseClient):
     tokenize = _awaitable(cards.tokenize)
     reveal = _awaitable(cards.reveal)
     forward = _awaitable(cards.forward)
+    sign_forward_async = _awaitable(cards.sign_forward)
+    ticket_async = _awaitable(cards.sign_ticket)
 
     request = _awaitable(_requests.request)
     cancel = _awaitable(_requests.cancel)

@@ -13,10 +13,21 @@ from . import _repeats
 from ._contract import encode, encode_numbered
 from ._encoding import base64url, tagged_hash
 from ._session import Draft, Seed, Session, about
-from ._steps import Steps
+from ._steps import Sign, Steps
 from .errors import UsageError, WrongAnswer
-from .intent import KIND_EXACT, Action, Options, Purpose, id_bytes, pre_authentication, sign_fields, without_approval
-from .profile import Profile
+from .intent import (
+    DEFAULT_VALIDITY_SECONDS,
+    INTENT_TYPE,
+    KIND_EXACT,
+    Action,
+    Options,
+    Purpose,
+    build_intent,
+    id_bytes,
+    pre_authentication,
+    sign_envelope,
+    without_approval,
+)
 
 TICKET_TYPE = "application/vnd.tally.ticket.v1+json"
 
@@ -159,11 +170,24 @@ def forward(session: Session, /, signed: Forward | SignedForward, **options: Unp
     )
 
 
-def sign_forward(profile: Profile, forward: Forward, options: Options) -> SignedForward:
+def sign_forward(
+    session: Session,
+    /,
+    forward: Forward,
+    *,
+    request_id: str = "",
+    note: str = "",
+    valid_for: float = DEFAULT_VALIDITY_SECONDS,
+) -> Steps[SignedForward]:
+    """Signs a forward, and sends nothing."""
+    options: Options = {"note": note, "valid_for": valid_for}
+    if request_id:
+        options["request_id"] = request_id
     _refuse_card_numbers(options, forward.domain, forward.token, forward.route)
     draft = forward_draft(forward, Seed().salt)
-    intent = sign_fields(profile, draft.intent, options)
-    return SignedForward(intent.request_id, forward.domain, draft.encode(intent))
+    intent = build_intent(session.profile, draft.intent, options)
+    envelope = yield from sign_envelope(session.profile, INTENT_TYPE, intent.payload)
+    return SignedForward(intent.request_id, forward.domain, draft.encode(envelope))
 
 
 def tokenize_draft(domain: str, card: Card, subject: str, salt: bytes) -> Draft:
@@ -233,16 +257,17 @@ def _is_card_number(text: str) -> bool:
     return sum(sum(divmod(int(digit) * (1 + index % 2), 10)) for index, digit in enumerate(digits[::-1])) % 10 == 0
 
 
-def sign_ticket(profile: Profile, audience: str, domain: str, subject: str, return_url: str | None) -> str:
+def sign_ticket(session: Session, /, form: str, domain: str, subject: str, return_url: str | None = None) -> Steps[str]:
+    """Signs a ticket for the card form."""
     if not all(re.fullmatch("[A-Za-z0-9._-]{1,64}", name) and not _is_card_number(name) for name in (domain, subject)):
         raise UsageError("a domain or subject has 1 to 64 letters, digits and `._-`, and is not a card number")
     ticket = {
         "id": secrets.token_hex(16),
-        "audience": audience,
+        "audience": form,
         "domain": domain,
         "subject": subject,
         "expires_at_ms": time.time_ns() // 1_000_000 + 1000 * TICKET_SECONDS,
     }
     payload = json.dumps(ticket | ({"return_url": return_url} if return_url else {})).encode()
-    _, signature = profile.sign(pre_authentication(TICKET_TYPE, payload))
+    _, signature = yield Sign(session.profile, pre_authentication(TICKET_TYPE, payload))
     return f"{base64url(payload)}.{base64url(signature)}"

@@ -5,7 +5,7 @@ from collections.abc import Callable, Generator
 from contextlib import closing
 from typing import Concatenate, ParamSpec, Self, Unpack
 
-from . import _chains, _requests, _signing, cards, jwt, keys, wrapping
+from . import _certificates, _chains, _requests, _signing, cards, jwt, keys, wrapping
 from ._base import BaseClient
 from ._session import Session
 from ._signing import Check
@@ -39,13 +39,16 @@ class Client(BaseClient):
         self.profile, self._session = profile, Session(profile, self._transport)
 
     def close(self) -> None:
-        self._transport.close()
+        self._transport.run(self._session.nodes.close())
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+    reload_certificates = _blocking(_certificates.reload_certificates)
+    watch_certificates = _blocking(_certificates.watch_certificates)
 
     sign = _blocking(_signing.sign)
     sign_message = _blocking(_signing.sign_message)

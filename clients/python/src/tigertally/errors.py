@@ -32,6 +32,10 @@ class UsageError(TallyError):
     """The profile or an argument is wrong. Nothing was sent."""
 
 
+class IntentSignerError(TallyError):
+    """An `IntentSigner` gave no valid signature. An earlier call may have sent the request, so keep its ID."""
+
+
 class WrongAnswer(TallyError):
     """A node's response does not match the request. Do not use it, and notify the operators."""
 

@@ -55,6 +55,7 @@ class EventReader:
         self._nodes, self._options, self._follows = nodes, options, options.get("follow", True)
         self._cursor, self._endpoint = options.get("since") or "", ""
         self._stream: Any = None
+        self._transport = nodes.transport
 
     def close(self) -> None:
         if self._stream is not None:
@@ -96,12 +97,16 @@ class EventReader:
             since, _, since_hash = self._cursor.partition("@")
             start = {"since": since, "since_hash": since_hash, "hashed_cursors": True}
             request = encode("ReadEventsRequest", follow=self._follows, **start, **filters)
-            self._stream = self._nodes.transport.stream(endpoint, path_of("ReadEvents"), request)
+            self._transport = self._nodes.transport
+            self._stream = self._transport.stream(endpoint, path_of("ReadEvents"), request)
         try:
             message = yield Read(self._stream)
         except grpc.RpcError as error:
             self.close()
-            raise from_rpc_error(cast(grpc.Call, error), endpoint) from None
+            failure = from_rpc_error(cast(grpc.Call, error), endpoint)
+            if failure.reason == "UNKNOWN_CLIENT" and self._transport is not self._nodes.transport:
+                failure = unreachable("the stream's certificate was replaced", endpoint)
+            raise failure from None
         if message is None:
             self.close()
             if self._follows:

@@ -10,7 +10,9 @@ from enum import IntEnum
 from typing import Any, TypedDict
 
 from ._contract import encode, encode_numbered
+from ._steps import Sign, Steps
 from .errors import UsageError
+from .intent_signer import SIGNATURE_BYTES
 from .profile import Profile
 
 INTENT_TYPE = "application/vnd.tally.intent.v1+protobuf"
@@ -142,6 +144,13 @@ class SignedIntent:
     """Content that is too large for the envelope, and is uploaded before it."""
 
 
+@dataclass(frozen=True)
+class UnsignedIntent:
+    request_id: str
+    payload: bytes
+    detached: bytes = field(default=b"", repr=False)
+
+
 def id_bytes(request_id: str) -> bytes:
     if not re.fullmatch("[0-9a-fA-F]{32}", digits := str(request_id).replace("-", "")):
         raise UsageError("the request ID must be 32 hex digits or a UUID")
@@ -166,7 +175,16 @@ def pre_authentication(payload_type: str, payload: bytes) -> bytes:
 
 def envelope(profile: Profile, payload_type: str, payload: bytes) -> bytes:
     """Signs a payload and returns its DSSE envelope."""
-    key_id, signature = profile.sign(pre_authentication(payload_type, payload))
+    return _encode_envelope(payload_type, payload, *profile.sign(pre_authentication(payload_type, payload)))
+
+
+def sign_envelope(profile: Profile, payload_type: str, payload: bytes) -> Steps[bytes]:
+    """Like `envelope`, but `AsyncClient` can await the signature."""
+    key_id, signature = yield Sign(profile, pre_authentication(payload_type, payload))
+    return _encode_envelope(payload_type, payload, key_id, signature)
+
+
+def _encode_envelope(payload_type: str, payload: bytes, key_id: str, signature: bytes) -> bytes:
     signatures = [{"key_id": key_id, "signature": signature}]
     return encode("Envelope", payload=payload, payload_type=payload_type, signatures=signatures)
 
@@ -212,6 +230,13 @@ def sign_fields(
     profile: Profile, fields: Mapping[str, Any], options: Options, now_ms: int | None = None
 ) -> SignedIntent:
     """Signs an intent of any action. `fields` are those fields of `IntentBody` that describe the action."""
+    intent = build_intent(profile, fields, options, now_ms)
+    return SignedIntent(intent.request_id, envelope(profile, INTENT_TYPE, intent.payload), intent.detached)
+
+
+def build_intent(
+    profile: Profile, fields: Mapping[str, Any], options: Options, now_ms: int | None = None
+) -> UnsignedIntent:
     if unknown := sorted(options.keys() - Options.__optional_keys__):
         raise UsageError(f"unknown option `{unknown[0]}`")
     request_id, note = id_bytes(options.get("request_id", secrets.token_hex(16))), options.get("note", "")
@@ -239,14 +264,14 @@ def sign_fields(
     }
     content = fields.get("content", b"")
     if len(content) < _ENVELOPE_MAX_BYTES:
-        encoded = envelope(profile, INTENT_TYPE, encode("IntentBody", **body))
-        if len(encoded) <= _ENVELOPE_MAX_BYTES:
-            return SignedIntent(request_id.hex(), encoded)
+        payload = encode("IntentBody", **body)
+        if len(_encode_envelope(INTENT_TYPE, payload, profile.key_id, bytes(SIGNATURE_BYTES))) <= _ENVELOPE_MAX_BYTES:
+            return UnsignedIntent(request_id.hex(), payload)
     is_transaction = fields.get("kind") == KIND_EXACT and content.startswith(encode_numbered(_SIGN_TRANSACTION))
     if not (fields.get("kind") in _DETACHABLE or is_transaction) or len(content) > _DETACHED_MAX_BYTES:
         raise UsageError("the request exceeds 64 KiB, or 16 MiB for a transaction, typed data or a bank payment file")
     body |= {"content": b"", "content_sha256": hashlib.sha256(content).digest(), "content_size": len(content)}
-    return SignedIntent(request_id.hex(), envelope(profile, INTENT_TYPE, encode("IntentBody", **body)), content)
+    return UnsignedIntent(request_id.hex(), encode("IntentBody", **body), content)
 
 
 Order = RequestParams

@@ -151,3 +151,16 @@ fn thumbprints_match_the_action_vectors() {
         assert_eq!(key.jwk_thumbprint(), text(&vector, "thumbprint"));
     }
 }
+
+#[test]
+fn jwt_headers_match_the_action_vectors() {
+    for vector in vectors("jwt_headers") {
+        let mut header = tally_client::JwtHeader::default();
+        header.kid = member(&vector["options"], "kid");
+        header.typ = member(&vector["options"], "typ");
+        header.x5t = member(&vector["options"], "x5t");
+        let input = header.replace_in(&tally_domain::SecretBytes::new(b"old.claims".to_vec()), "ES256", "default");
+        let expected = vector["text"].as_str().map(|text| format!("{}.claims", BASE64_URL_SAFE_NO_PAD.encode(text)));
+        assert_eq!(header.check().ok().map(|()| input.expose()), expected.as_deref().map(str::as_bytes), "{vector}");
+    }
+}

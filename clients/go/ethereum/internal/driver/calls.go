@@ -25,6 +25,15 @@ var calls = map[string]func(*call) (result, error){
 	"sign_personal_message": func(c *call) (result, error) {
 		return evmSignature(c.evmAccount().SignMessage(c.ctx, c.Message, c.options()...))
 	},
+	"watch_certificates": watchCertificates,
+	"reload_certificates": func(c *call) (result, error) {
+		isReloaded, err := c.client.ReloadCertificates(c.ctx)
+		return result{"reloaded": isReloaded}, err
+	},
+	"ticket": func(c *call) (result, error) {
+		ticket, err := c.client.Ticket(c.Address, c.Domain, c.Subject, "")
+		return result{"ticket": ticket.Text()}, err
+	},
 	"sign_psbt": func(c *call) (result, error) {
 		account := bitcoin.Account{Client: c.client, Key: c.Key, Path: c.Path, Chain: c.Chain, XPub: c.XPub}
 		return signed(account.SignPSBT(c.ctx, c.PSBT, c.options()...))

@@ -2,13 +2,18 @@
 package main
 
 import (
+	"bytes"
+	"cmp"
 	"context"
+	"crypto"
+	"crypto/x509"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"io"
 	"log"
 	"os"
+	"os/exec"
 	"time"
 
 	"github.com/ethereum/go-ethereum/signer/core/apitypes"
@@ -41,6 +46,7 @@ type call struct {
 	HSM, Full                                                               bool
 	Claims                                                                  json.RawMessage
 	Expiry                                                                  *struct{ Month, Year int }
+	Header                                                                  tigertally.JWTHeader
 
 	ReceivingPaths [][]uint32         `json:"receiving_paths"`
 	RequestID      string             `json:"request_id"`
@@ -61,15 +67,47 @@ type result = map[string]any
 func (c *call) options() []tigertally.Option {
 	wait := time.Duration(c.Options.Wait * float64(time.Second))
 	options := []tigertally.Option{tigertally.WithNote(c.Options.Note), tigertally.WithWait(wait)}
-	options = append(options, tigertally.WithReceivingPaths(c.ReceivingPaths...))
+	options = append(options, tigertally.WithReceivingPaths(c.ReceivingPaths...), tigertally.WithJWTHeader(c.Header))
 	if c.Options.RequestID != "" {
 		options = append(options, tigertally.WithRequestID(c.Options.RequestID))
 	}
 	return options
 }
 
+// scriptSigner is the path of a script that signs its input.
+type scriptSigner string
+
+func (scriptSigner) Public() crypto.PublicKey {
+	der, _ := hex.DecodeString(os.Getenv("INTENT_PUBLIC_KEY"))
+	key, _ := x509.ParsePKIXPublicKey(der)
+	return key
+}
+
+func (s scriptSigner) Sign(_ io.Reader, input []byte, _ crypto.SignerOpts) ([]byte, error) {
+	command := exec.Command("sh", string(s))
+	command.Stdin = bytes.NewReader(input)
+	return command.Output()
+}
+
+func open() (*tigertally.Client, error) {
+	script := os.Getenv("INTENT_SIGNER")
+	if script == "" {
+		return tigertally.Open("")
+	}
+	profile, err := tigertally.LoadProfile("")
+	if err != nil {
+		return nil, err
+	}
+	return tigertally.New(profile.WithIntentSigner(scriptSigner(script)))
+}
+
+func watchCertificates(c *call) (result, error) {
+	go c.client.WatchCertificates(c.ctx, func(err error) { log.Print(cmp.Or[any](err, "reloaded")) })
+	return result{}, nil
+}
+
 func main() {
-	client, err := tigertally.Open("")
+	client, err := open()
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -104,6 +142,8 @@ func describe(err error) result {
 	switch {
 	case errors.As(err, &wrong):
 		description["class"], description["request_id"] = "wrong_answer", wrong.RequestID
+	case errors.As(err, new(*tigertally.IntentSignerError)):
+		description["class"] = "intent_signer"
 	case errors.As(err, new(*tigertally.UsageError)):
 		description["class"] = "usage"
 	case errors.As(err, new(*tigertally.DeniedError)):
