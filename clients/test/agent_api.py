@@ -126,6 +126,31 @@ class AgentTest(unittest.TestCase):
 
 
 class Calls(AgentTest):
+    def test_chosen_jwt_header_is_signed_and_is_part_of_the_request(self) -> None:
+        header = {"typ": "at+jwt", "kid": 'K"1', "x5t": "-" + "A" * 26}
+        body = {"claims": {"aud": "ledger"}, **header}
+        signed = self.post(JWT, body, "own header").json
+        self.assertEqual(self.post(JWT, body, "own header").json, signed)
+        self.assertIsNone(self.get(f"/v1/requests/{signed['request_id']}")["result"])
+        for name in header:
+            self.problem(JWT, body | {name: "A" * 27}, 422, "IDEMPOTENCY_KEY_REUSED", "own header")
+            self.problem(JWT, body | {name: ""}, 400, "INVALID_REQUEST")
+        claims = self.agent.folder / "claims.json"
+        claims.write_text(json.dumps(body["claims"]))
+        options = " ".join(f"--{name} '{value}'" for name, value in header.items())
+        for result in (signed, cluster.shared().tally(f"sign agent-jwt --jwt {claims} {options}")):
+            self.assertEqual(jwt.get_unverified_header(result["token"]), {"alg": "ES256", **header})
+            jwt.decode(result["token"], public_key("agent-jwt"), ["ES256"], audience="ledger")
+
+    def test_ecdsa_signature_is_also_given_in_der(self) -> None:
+        for name, call, body in (
+            ("agent-raw", "digest", {"digest": hashlib.sha256(b"der").hexdigest()}),
+            ("agent-personal", "message", {"message": "der"}),
+        ):
+            der = self.post(f"keys/{name}/sign/{call}", body).json["signature_der"]
+            public_key(name).verify(bytes.fromhex(der), b"der", ec.ECDSA(hashes.SHA256()))
+        self.assertNotIn("signature_der", self.post(NOTES, {"message": "der"}).json)
+
     def test_evm_content_is_signed(self) -> None:
         child = self.get("/v1/keys/hot?path=m%2F0%2F7")["addresses"]["evm"]
         self.assertEqual(child, keys()["hot"]["child_address"])

@@ -107,6 +107,15 @@ class KeySets(unittest.TestCase):
             token = subprocess.check_output(["bash", "-o", "pipefail", "-c", script], cwd=agent.folder, text=True)
             self.assertEqual(self.verify(agent, token.strip()), json.loads(CLAIMS)["sub"])
 
+    def test_configured_kid_is_in_the_token_and_in_the_set(self) -> None:
+        settings = key_set("jwks-old", "jwks-new") + '[keys.jwks-old]\nkid = "K1"\n'
+        with self.agent(settings) as agent:
+            self.assertEqual(self.fetch(agent).json["keys"][0]["kid"], "K1")
+            token = agent.call("POST", "/v1/keys/jwks-old/sign/jwt", {"claims": json.loads(CLAIMS)}).json["token"]
+            self.assertEqual(self.verify(agent, token), json.loads(CLAIMS)["sub"])
+        with self.agent(settings + '[keys.jwks-new]\nkid = "K1"\n') as agent:
+            self.assertEqual(self.fetch(agent).status, 503)
+
     def test_set_is_served_whole_or_not_at_all(self) -> None:
         with self.agent(key_set("jwks-old", "jwks-missing")) as agent:
             reply = self.fetch(agent)

@@ -19,8 +19,7 @@ use tally_domain::facts::Facts;
 use tally_domain::key::KeyState;
 use tally_domain::roster::Roster;
 use tally_domain::{
-    Action, Digest, Edition, ExactHsmScheme, ExactPublicKey, HsmKeyRecord, Intent, NodeName, Reason, Refusal,
-    UnixMillis,
+    Action, Digest, Edition, ExactHsmScheme, HsmKeyRecord, HsmPublicKey, Intent, NodeName, Reason, Refusal, UnixMillis,
 };
 use tally_policy::{Bundle, PolicyAction};
 use tally_ports::store::{Write, WriteBatch};
@@ -31,7 +30,7 @@ use tally_ports::store::{Write, WriteBatch};
 pub struct HsmSignRequest {
     verified: VerifiedIntent,
     record: HsmKeyRecord,
-    public_key: ExactPublicKey,
+    public_key: HsmPublicKey,
     facts: Facts,
     jobs: Jobs,
     account_nonce: Option<u64>,
@@ -241,7 +240,7 @@ pub fn admit_at_home(
 ) -> Result<Permit<HsmSignRequest>, Refusal> {
     let sign_request = check_request(verified, key, me, freezes, bundle, now)?;
     if sign_request.is_jwt() {
-        crate::jwt::check(sign_request.intent().payload(), jwt_signing_input, now)?;
+        crate::jwt::check(sign_request.intent().payload(), jwt_signing_input, bundle.edition(), now)?;
     }
     Permit::decide(sign_request.verified.clone(), sign_request, me, bundle, now)
 }

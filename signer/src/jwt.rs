@@ -3,19 +3,19 @@
 
 use tally_domain::facts::JwtFacts;
 use tally_domain::jwt::JwtContent;
-use tally_domain::{Reason, Refusal, UnixMillis};
+use tally_domain::{Edition, Reason, Refusal, UnixMillis};
 
 /// How far `iat` may be ahead of the home node's clock, for clients whose clocks run fast. Most verifiers ignore `iat`,
 /// so a token can be valid for this much longer than the lifetime that rules see.
 const ISSUED_AHEAD_MAX_SECONDS: u64 = 60;
 
 /// Checks that `content` is exactly the content for this signing input, and that the token is current.
-pub(crate) fn check(content: &[u8], signing_input: &[u8], now: UnixMillis) -> Result<(), Refusal> {
+pub(crate) fn check(content: &[u8], signing_input: &[u8], edition: Edition, now: UnixMillis) -> Result<(), Refusal> {
     let malformed = |detail: &str| Refusal::malformed("jwt_signing_input").with("detail", detail);
     if signing_input.is_empty() {
         return Err(malformed("every Sign call for a JWT must include its signing input, because no node stores it"));
     }
-    let actual = JwtContent::of_signing_input(signing_input).map_err(|bad| malformed(bad.0))?;
+    let actual = JwtContent::of_signing_input_under(edition, signing_input).map_err(|bad| malformed(bad.0))?;
     if actual.to_bytes() != content {
         return Err(malformed("the intent's content does not describe this signing input"));
     }

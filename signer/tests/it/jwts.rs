@@ -25,6 +25,7 @@ fn record(purpose: ExactPurpose) -> HsmKeyRecord {
         purpose,
         home: name(0),
         material: Material::Signing(PublicKey::P256(*key.verifying_key()).into()),
+        imported: false,
     }
 }
 
@@ -70,7 +71,7 @@ fn content_must_describe_the_signing_input() {
     ] {
         assert_eq!(admit_honest(&w, &denied).unwrap_err().reason, Reason::PolicyDenied);
         // The facts of the permitted token, with the digest of the denied one.
-        let disguised = intent(&w, &JwtContent { digest: Digest::of(&denied), ..content(&permitted) });
+        let disguised = intent(&w, &JwtContent { digest: Digest::of(&denied).0.into(), ..content(&permitted) });
         for sent in [&denied[..], &permitted, &[]] {
             let refusal = admit(&w, &disguised, sent, ExactPurpose::Jwt).unwrap_err();
             assert_eq!((refusal.reason, &*refusal.metadata["field"]), (Reason::Malformed, "jwt_signing_input"));
@@ -112,4 +113,20 @@ fn voter_decides_without_the_signing_input() {
     let record = record(ExactPurpose::Jwt);
     let permit = admit_hsm_sign(verified, (&record, KeyState::Active), &name(0), &Freezes::default(), &w.bundle, NOW);
     assert_eq!(permit.unwrap().rule(), "jwts");
+}
+
+#[test]
+fn x5t_needs_edition_four_and_the_intent_covers_it() {
+    let plain = current(BILLING);
+    let mut header = jwt::JwtHeader::default();
+    header.x5t = Some("A".repeat(27));
+    let input = header.replace_in(&SecretBytes::new(plain.clone()), "ES256", "kid");
+    let input = input.expose();
+    let older = admit_honest(&World::of_edition(3, RULES), input).unwrap_err();
+    assert_eq!(older.reason, Reason::Malformed);
+    assert!(older.metadata["detail"].contains("edition 4"));
+    let w = World::of_edition(4, RULES);
+    assert_eq!(admit_honest(&w, input).unwrap(), Digest::of(input).0);
+    let swapped = admit(&w, &intent(&w, &content(&plain)), input, ExactPurpose::Jwt);
+    assert_eq!(swapped.unwrap_err().reason, Reason::Malformed);
 }

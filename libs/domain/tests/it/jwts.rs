@@ -43,7 +43,7 @@ fn content_has_the_facts_and_digest_but_no_other_values() {
         expires_at: 400,
         claims: vec!["act".into(), "nbf".into(), "scope".into()],
     };
-    assert_eq!(content, JwtContent { algorithm: "ES256", facts, digest: Digest::of(input.as_bytes()) });
+    assert_eq!(content, JwtContent { algorithm: "ES256", facts, digest: Digest::of(input.as_bytes()).0.into() });
     assert_eq!(JwtContent::from_bytes(&content.to_bytes()), Ok(content.clone()));
     let logged = String::from_utf8_lossy(&content.to_bytes()).into_owned();
     assert!(!logged.contains("secret") && !logged.contains("0123456789"));
@@ -140,5 +140,17 @@ fn builder_adds_missing_claims_and_changes_no_value() {
     assert_eq!(built(own).unwrap(), own.replace('}', r#","exp":307}"#));
     for (claims, cause) in [(r#"{"exp":1}"#, "lifetime"), ("[]", "JSON object"), (r#"{"a":1 2}"#, "JSON object")] {
         assert!(built(claims).unwrap_err().0.contains(cause), "{claims}");
+    }
+}
+
+#[test]
+fn x5t_is_a_sha1_hash_in_base64url() {
+    let with_x5t = |value: &str| input(&format!(r#"{{"alg":"RS256","x5t":{value}}}"#), format!("{{{REQUIRED}}}"));
+    for valid in [r#""2jmj7l5rSw0yVb_vlWAYkK_YBwk""#, r#""2jmj7l5rSw0yVb_vlWAYkK_YBwk=""#] {
+        assert!(JwtContent::of_signing_input(with_x5t(valid).as_bytes()).is_ok(), "{valid}");
+    }
+    let hex = r#""da39a3ee5e6b4b0d3255bfef95601890afd80709""#;
+    for invalid in [hex, r#""2jmj7l5rSw0yVb/vlWAYkK/YBwk=""#, r#""""#, "null", "7"] {
+        assert_refused(&with_x5t(invalid), "`x5t` must be");
     }
 }

@@ -24,14 +24,14 @@ pub(super) async fn key(agent: &Agent, name: &str, query: &str) -> Outcome {
     let addresses = keys::addresses(key, &path)?;
     // Only an xpub pins the chain code, on which the child keys depend.
     let pin = agent.config.keys.get(&name).and_then(|pins| pins.public_key.as_deref());
-    let has_chain_code = is_confirmed || (pin.is_some() && pin == key.xpub());
+    let has_chain_code = is_confirmed || (pin.is_some() && pin == key.backing.xpub());
     if !has_chain_code && !path.is_root() {
         return Err(keys::unconfirmed(&name));
     }
     Ok(json!({
         "name": name, "backing": key.backing.kind().as_str(), "scheme": details.exact_scheme,
         "purpose": details.exact_purpose, "state": key.state, "network": key.network,
-        "xpub": key.xpub().filter(|_| has_chain_code), "path": path.to_string(), "public_key": hex::encode(public_key),
+        "xpub": key.backing.xpub().filter(|_| has_chain_code), "path": path.to_string(), "public_key": hex::encode(public_key),
         "addresses": addresses,
     }))
 }
@@ -59,7 +59,8 @@ async fn own_request(agent: &Agent, id: &str) -> Result<RequestInfo, Problem> {
     if request.request_id != id {
         return Err(Problem::wrong_answer("it describes another request").for_request(id));
     }
-    let is_served = agent.config.keys.contains_key(&request.key) || agent.config.domains.contains_key(&request.key);
+    let is_served =
+        agent.config.served_keys().any(|key| *key == request.key) || agent.config.domains.contains_key(&request.key);
     if is_served && request.client == agent.client.profile().client {
         return Ok(request);
     }
@@ -70,9 +71,6 @@ async fn own_request(agent: &Agent, id: &str) -> Result<RequestInfo, Problem> {
 /// Verifies a signature against the intent in a node's audit log, which the agent's own key has signed. Returns `None`
 /// if the intent alone does not give the result. The caller then repeats its call.
 async fn verified_result(agent: &Agent, request: &RequestInfo, signed: &Signed) -> Result<Option<Value>, Problem> {
-    if request.action == ExactAction::SIGN_JWT.as_str() {
-        return Ok(None);
-    }
     let proof = agent.client.proof(request.request_id, ProofOptions::default()).await;
     let envelope = proof.ok().and_then(|proof| proof.intent);
     let Some(intent) = envelope.and_then(|bytes| SignedIntent::from_bytes(&bytes, agent.client.profile()).ok()) else {
@@ -82,6 +80,7 @@ async fn verified_result(agent: &Agent, request: &RequestInfo, signed: &Signed) 
     if (intent.request_id, &intent.key) != (request.request_id, &request.key) {
         return Err(Problem::wrong_answer("it has the intent of another request"));
     }
+    // This includes a JWT, whose signing input no node stores.
     if intent.kind == ExactAction::KIND && intent.transaction().is_none() {
         return Ok(None);
     }

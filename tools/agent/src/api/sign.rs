@@ -9,8 +9,8 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Map, Value, json};
 use tally_chain_tools::tron::Unsigned;
 use tally_chains::{declared_chain, evm_transaction_hash, solana};
-use tally_cli_support::{evm_tx, input, wallet};
-use tally_client::{KeyInfo, RequestParams, Signed, UnsignedJwt};
+use tally_cli_support::{ecdsa_der, evm_tx, input, wallet};
+use tally_client::{ExactKeyInfo, JwtHeader, RequestParams, Signed, UnsignedJwt};
 use tally_domain::solana::SolanaTransaction;
 use tally_domain::transaction::RECEIVING_PATHS_MAX;
 use tally_domain::{DerivationPath, ExactNetwork, Intent, KeyName, PayloadKind, WalletFormat};
@@ -130,7 +130,7 @@ impl Draft {
         })
     }
 
-    fn complete(self, key: &KeyInfo, path: &DerivationPath) -> Result<RequestParams, Problem> {
+    fn complete(self, key: &ExactKeyInfo, path: &DerivationPath) -> Result<RequestParams, Problem> {
         let name = key.name.clone();
         let select = |given, main| {
             wallet::network(given, key.network.as_deref(), main).map_err(|cause| invalid_member("network", cause))
@@ -179,7 +179,7 @@ fn digest(text: &str) -> Result<Vec<u8>, &'static str> {
 }
 
 /// Formats a verified signature. The intent selects the members, because a node could add unverified ones.
-pub(super) fn result(key: &KeyInfo, intent: &Intent, signed: &Signed) -> Value {
+pub(super) fn result(key: &ExactKeyInfo, intent: &Intent, signed: &Signed) -> Value {
     let mut members = Map::new();
     let mut add = |name: &str, value: String| members.insert(name.into(), value.into());
     add("rule", signed.rule.clone());
@@ -205,6 +205,11 @@ pub(super) fn result(key: &KeyInfo, intent: &Intent, signed: &Signed) -> Value {
         }
         _ => {
             add("signature", hex::encode(&signed.signature));
+            if key.backing.scheme().starts_with("ecdsa-")
+                && let Some(der) = ecdsa_der::encode(&signed.signature)
+            {
+                add("signature_der", hex::encode(der));
+            }
             add("public_key", hex::encode(&signed.public_key));
             if let Some(signature) = signed.ethereum_signature() {
                 add("ethereum_signature", prefixed_hex(signature));
@@ -229,14 +234,20 @@ pub(super) async fn jwt(call: &Call<'_>, mut body: Body) -> Outcome {
         claims @ Value::Object(_) => (claims.to_string(), claims.get("iat").is_some()),
         _ => return Err(must_be("claims", "an object")),
     };
+    let configured_kid = call.agent.config.kid(&call.name);
+    let mut header = JwtHeader::default();
+    header.kid = body.text("kid")?.as_deref().cloned().or(configured_kid);
+    header.typ = body.text("typ")?.as_deref().cloned();
+    header.x5t = body.text("x5t")?.as_deref().cloned();
     body.finish()?;
-    let key = call.agent.key(&call.name).await?.hsm_public_key();
+    let key = call.agent.key(&call.name).await?.key.backing.hsm_public_key().cloned();
     let key = key.ok_or_else(|| Problem::invalid("a JWT needs an HSM key with the purpose `jwt`"))?;
     call.run(
         |stamp| {
             let claims = if has_own_time { claims.clone() } else { with_time(&claims, stamp.issued_at.0 / 1_000) };
             // The `jti` follows from the request ID and the intent key, so a retry gets the same token.
             let jwt = UnsignedJwt::for_request(&key, &claims, lifetime, call.agent.client.profile(), call.id, None)?;
+            let jwt = jwt.with_header(&header)?;
             Ok((RequestParams::sign_jwt(call.name.clone(), &jwt), jwt))
         },
         async |client, intent, jwt| Ok((client.sign_jwt(intent, jwt).await?, jwt.expires_at())),

@@ -2,7 +2,7 @@
 
 use super::json::{self, Json};
 use super::parse::TOO_LONG;
-use super::{BAD_TIMES, BadJwt, SIGNING_INPUT_MAX_BYTES};
+use super::{BAD_TIMES, BadJwt, JwtHeader, SIGNING_INPUT_MAX_BYTES};
 use crate::base::coded_text::phrase;
 use crate::base::secret::SecretBytes;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
@@ -49,9 +49,7 @@ pub fn signing_input(
         }
     };
     payload.push_str(&format!("\"exp\":{}}}", issued_at.saturating_add(lifetime_seconds)));
-    let quoted = |text: &str| serde_json::Value::from(text);
-    let header = format!(r#"{{"alg":{},"typ":"JWT","kid":{}}}"#, quoted(algorithm), quoted(key_id));
-    let mut input = BASE64_URL_SAFE_NO_PAD.encode(header) + ".";
+    let mut input = JwtHeader::default().encode(algorithm, key_id) + ".";
     BASE64_URL_SAFE_NO_PAD.encode_string(payload.as_bytes(), &mut input);
     Ok(SecretBytes::new(input.into_bytes()))
 }

@@ -1,9 +1,10 @@
 //! Parses a JWT's signing input. It refuses everything that two verifiers might read differently.
 
+use super::header::{BAD_THUMBPRINT, is_thumbprint};
 use super::json::{self, Json, Members};
 use super::{BAD_ALGORITHM, BAD_AUDIENCE, BAD_TEXT, BAD_TIMES, BadJwt, JwtContent, SIGNING_INPUT_MAX_BYTES, is_text};
 use crate::base::coded_text::phrase;
-use crate::base::digest::Digest;
+use crate::base::edition::Edition;
 use crate::facts::JwtFacts;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use zeroize::Zeroizing;
@@ -24,6 +25,14 @@ impl JwtContent {
     /// # Errors
     /// [`BadJwt`].
     pub fn of_signing_input(input: &[u8]) -> Result<Self, BadJwt> {
+        Self::of_signing_input_under(Edition::Four, input)
+    }
+
+    /// Like [`Self::of_signing_input`], but accepts only what nodes accept under this bundle edition.
+    ///
+    /// # Errors
+    /// [`BadJwt`].
+    pub fn of_signing_input_under(edition: Edition, input: &[u8]) -> Result<Self, BadJwt> {
         if input.len() > SIGNING_INPUT_MAX_BYTES {
             return Err(TOO_LONG);
         }
@@ -33,10 +42,17 @@ impl JwtContent {
         let algorithm = header.remove("alg").and_then(text).ok_or(BAD_ALGORITHM)?;
         let token_type = optional_text(&mut header, "typ")?;
         optional_text(&mut header, "kid")?;
+        // Like `kid`, it only selects among the keys that a verifier already trusts, so it is not a fact.
+        if let Some(thumbprint) = header.remove("x5t") {
+            if edition < Edition::Four {
+                return Err(BadJwt(phrase!("jwt.thumbprint_edition", "`x5t` needs a policy bundle of edition 4")));
+            }
+            text(thumbprint).filter(|text| is_thumbprint(text)).ok_or(BAD_THUMBPRINT)?;
+        }
         // Other parameters change how a verifier finds the key (`jwk`, `jku`, `x5u`) or reads the claims (`b64`,
         // `crit`, `cty`, `zip`).
         if !header.is_empty() {
-            return Err(BadJwt(phrase!("jwt.header", "the header may have only `alg`, `typ` and `kid`")));
+            return Err(BadJwt(phrase!("jwt.header", "the header may have only `alg`, `typ`, `kid` and `x5t`")));
         }
         if !matches!(claims.remove("jti"), Some(Json::Text(id)) if id.len() >= ID_MIN_BYTES) {
             return Err(BadJwt(phrase!(
@@ -54,7 +70,7 @@ impl JwtContent {
         };
         let claims = claims.into_keys().collect();
         let facts = JwtFacts { token_type, issuer, audiences, subject, issued_at, expires_at, claims };
-        Self::new(&algorithm, facts, Digest::of(input))
+        Self::new(&algorithm, facts, super::hash(&algorithm, input)?)
     }
 }
 
