@@ -16,7 +16,7 @@ pub use crate::bundle::{
     valid_name,
 };
 pub use crate::decide::decide_ignoring_validity;
-pub use crate::diff::static_match::{Holds, rule_matches};
+pub use crate::diff::static_match::{Holds, rule_matches, rule_matches_on};
 pub use crate::diff::{Step, changes_under, difference, dropped_payees, join_first, restarts};
 
 use crate::bundle::{Bundle, Contracts, Groups, Lists, Networks, PayeeNames, RiskProviders, Wallets};

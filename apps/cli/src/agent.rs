@@ -11,7 +11,7 @@ pub struct Agent {
     /// The configuration file. It names the profile, so --profile has no effect.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// Check the configuration, its files, its keys and its token domains, and exit. The nodes must be running.
+    /// Check the configuration, its files, its keys, its token domains and their rules, and exit. The nodes must be running.
     #[arg(long)]
     check: bool,
 }
@@ -20,8 +20,12 @@ impl Agent {
     /// Runs the command.
     pub async fn run(self) -> anyhow::Result<CommandOutput> {
         if self.check {
-            tally_agent::check(&self.config).await?;
-            return Ok(CommandOutput::success(format!("{} is valid", self.config.display()), json!({ "valid": true })));
+            let warnings = tally_agent::check(&self.config).await?;
+            let mut lines: Vec<_> = warnings.iter().map(|warning| format!("WARNING: {warning}")).collect();
+            let verdict = if warnings.is_empty() { "is valid" } else { "has no other fault" };
+            lines.push(format!("{} {verdict}", self.config.display()));
+            let document = json!({ "valid": warnings.is_empty().then_some(true), "warnings": warnings });
+            return Ok(CommandOutput::success(lines.join("\n"), document));
         }
         // The agent has its own runtime.
         tokio::task::block_in_place(|| tally_agent::serve(&self.config))?;

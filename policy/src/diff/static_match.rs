@@ -27,7 +27,16 @@ use Holds::{Always, Maybe, Never};
 ///
 /// Only the analysis of edition 4 is sound. The earlier one says how released versions classify a change.
 pub fn rule_matches(rule: &Rule, client: &RosterClient, action: &str, edition: Edition) -> Holds {
-    let request = PartialRequest { client, action, edition };
+    evaluate(rule, &PartialRequest { client, action, edition, resource: None })
+}
+
+/// Whether the rule matches this client's requests for this action on one resource, given by its entity type and ID.
+/// It ignores action groups, and only advises clients.
+pub fn rule_matches_on(rule: &Rule, client: &RosterClient, action: &str, resource: (&str, &str)) -> Holds {
+    evaluate(rule, &PartialRequest { client, action, edition: Edition::Four, resource: Some(resource) })
+}
+
+fn evaluate(rule: &Rule, request: &PartialRequest<'_>) -> Holds {
     let scope = ["principal", "action", "resource"].map(|variable| (request.scope(variable, &rule.ast), false));
     match scope.into_iter().fold((Always, false), and) {
         // Most rules are for other actions, and their clauses would be analysed once for each client.
@@ -64,6 +73,8 @@ struct PartialRequest<'a> {
     client: &'a RosterClient,
     action: &'a str,
     edition: Edition,
+    /// The entity type and ID. `None` stands for any key.
+    resource: Option<(&'a str, &'a str)>,
 }
 
 impl PartialRequest<'_> {
@@ -82,7 +93,7 @@ impl PartialRequest<'_> {
             ("is", ..) if self.is_sound() => {
                 let within = constraint.get("in").map(|within| within.get("entity").unwrap_or(&Value::Null));
                 let is_member = within.map_or(Always, |entity| self.is_in(variable, entity));
-                and((has_type(variable, constraint), false), (is_member, false)).0
+                and((self.has_type(variable, constraint), false), (is_member, false)).0
             }
             _ => Maybe,
         }
@@ -124,6 +135,12 @@ impl PartialRequest<'_> {
                 (Some(variable), None) => literal(right).map_or(Maybe, |entity| self.is_in(variable, entity)),
                 (None, _) => Maybe,
             },
+            "contains" if self.resource.is_some() => match left.get("Set").and_then(Value::as_array) {
+                Some(members) => any(members.iter().map(|member| self.equality(member, right))),
+                None => Maybe,
+            },
+            // The context of a signing action can also have the records of risk providers.
+            "has" if self.resource.is_some() => Maybe,
             "has" if self.is_sound() && variable(left) == Some("context") => {
                 let record = actions::find(self.action).map(|action| action.record);
                 part("attr").as_str().map_or(Maybe, |name| from_bool(name == "now" || Some(name) == record))
@@ -153,16 +170,17 @@ impl PartialRequest<'_> {
             ("principal", Some(("Client", id))) => from_bool(self.client.id.as_str() == id),
             ("principal", Some(("Group", id))) => from_bool(self.client.groups.iter().any(|group| group == id)),
             ("action", Some(("Action", id))) => from_bool(self.action == id),
+            ("resource", named @ Some(_)) if self.resource.is_some() => from_bool(named == self.resource),
             ("resource", Some(("Domain", _))) if self.is_sound() => Never,
             _ => Maybe,
         }
     }
-}
 
-/// Whether the variable has the type that an `is` in the scope names.
-fn has_type(variable: &str, constraint: &Value) -> Holds {
-    let own = if variable == "principal" { "Client" } else { "Key" };
-    constraint.get("entity_type").and_then(Value::as_str).map_or(Maybe, |named| from_bool(named == own))
+    /// Whether the variable has the type that an `is` in the scope names.
+    fn has_type(&self, variable: &str, constraint: &Value) -> Holds {
+        let own = if variable == "principal" { "Client" } else { self.resource.map_or("Key", |(kind, _)| kind) };
+        constraint.get("entity_type").and_then(Value::as_str).map_or(Maybe, |named| from_bool(named == own))
+    }
 }
 
 fn type_and_id(entity: &Value) -> Option<(&str, &str)> {

@@ -65,3 +65,33 @@ fn approval_text_names_absent_and_hidden_claims() {
          no audience; other claims, whose values are not shown: admin scope"
     );
 }
+
+#[test]
+fn key_is_usable_only_if_a_permit_can_match_its_client_name_and_purpose() {
+    let may_use = |rules: &str| {
+        let files = with(&example_with("bundle.toml", "version = 1\nedition = 3\n"), &[("policy.cedar", "", rules)]);
+        let bundle = tally_policy::Bundle::load(&files).unwrap();
+        let client = tally_domain::ClientId::parse("operator").unwrap();
+        tally_policy_tools::may_use_key(&bundle, &client, &"k".parse().unwrap(), tally_domain::ExactPurpose::Jwt)
+    };
+    let rule = |effect: &str, condition: &str| {
+        format!(
+            r#"@id("{effect}") {effect} (principal, action == Action::"sign_jwt", resource) when {{ {condition} }};"#
+        )
+    };
+    let this_key = r#"resource == Key::"k""#;
+    let some_tokens = r#"context.jwt.iss == "us""#;
+    for (condition, expected) in [
+        (this_key, true),
+        (some_tokens, true),
+        (r#"[Key::"a", Key::"k"].contains(resource)"#, true),
+        (r#"[Key::"a", Key::"b"].contains(resource)"#, false),
+        (r#"context.jwt.iss == "us" && resource == Key::"a""#, false),
+        (r#"principal != Client::"operator""#, false),
+    ] {
+        assert_eq!(may_use(&rule("permit", condition)), expected, "{condition}");
+    }
+    assert!(!may_use(&rule("permit", this_key).replace("sign_jwt", "sign_message")));
+    assert!(!may_use(&(rule("permit", some_tokens) + &rule("forbid", this_key))));
+    assert!(may_use(&(rule("permit", this_key) + &rule("forbid", some_tokens))));
+}

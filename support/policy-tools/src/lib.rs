@@ -5,6 +5,7 @@
 //!
 //! Does not: read files or the clock, or affect which bundles and requests a node accepts.
 
+mod access;
 mod audience;
 mod cases;
 mod edit;
@@ -14,6 +15,7 @@ mod review;
 mod roster;
 mod split;
 
+pub use access::{may_use_domain, may_use_key};
 pub use audience::Audiences;
 pub use cases::{Case, CaseReport, UntestedThreshold, untested_thresholds};
 pub use edit::Edit;
