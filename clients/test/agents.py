@@ -65,6 +65,8 @@ class Agent:
             for line in lines:
                 if line.startswith("listening on http"):
                     self.url = line.split()[-1]
+                if line.startswith("monitoring on"):
+                    self.monitor = line.split()[-1]
                 if line == "ready\n":
                     return
         raise AssertionError(f"the agent exited with {self.process.wait()}: {self.log()}")

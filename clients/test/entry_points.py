@@ -2,6 +2,7 @@
 
 import agent_api
 import agent_guards
+import agent_health
 import agent_manual
 import agent_openapi
 import agent_wallets
@@ -12,10 +13,11 @@ import jwks
 import jwts
 import keys
 import pkcs11
+import schemes
 import transit
 
 AGENT = (agent_manual, agent_guards, agent_openapi, agent_wallets)
-MODULES = (keys, jwts, *AGENT, exchange, batches, transit, jwks, pkcs11)
+MODULES = (keys, jwts, *AGENT, exchange, batches, transit, jwks, pkcs11, schemes, agent_health)
 
 if __name__ == "__main__":
     # The tests of agent_api.py run on their own, but other modules use its keys and rules.

@@ -1,5 +1,6 @@
 # Runs one node. Each node needs its own operator and infrastructure: `replicas: 3` would defeat threshold security.
 # docs/operate/packages.md lists what to change here, and the objects that you create yourself.
+# kubernetes-agent.yaml runs a client's service, with the agent as its sidecar.
 apiVersion: v1
 kind: Service
 metadata: { name: node-1 }

@@ -1,6 +1,7 @@
 //! `tally-collect`: its API and commands, and a checkout at the example shop in Chromium.
 
 mod checkout;
+mod health;
 
 use crate::harness::cards::{CANARY, create_domain, hybrid, nth_card, search, spec};
 use crate::harness::cluster::{Cluster, ClusterSpec, KillOnDrop, TENANT};
@@ -203,6 +204,7 @@ async fn collector_stores_one_card_for_each_valid_ticket_and_refuses_everything_
     let checked = tally_collect(&["serve", "--check-config", "--config"], &config("5.toml", ""));
     assert!(!checked.status.success() && stock::output_text(&checked).contains("`shared` gives a card the same"));
     check_compares_a_tls_collector_with_its_manifest(&cluster);
+    health::probes_are_private_and_a_blocked_log_stops_nothing(&cluster);
 }
 
 fn refuses_bad_requests_and_tickets(cluster: &Cluster, collector: &Collector) {

@@ -19,6 +19,8 @@ const ATTEMPTS_DEFAULT: u16 = 60;
 #[serde(deny_unknown_fields)]
 pub struct Config {
     pub listen: SocketAddr,
+    /// A listener for probes and metrics, which the public one does not serve.
+    pub monitor_listen: Option<SocketAddr>,
     /// The origin at which browsers reach the collector.
     pub url: Origin,
     pub profile: PathBuf,

@@ -6,13 +6,14 @@
 mod appearance;
 mod config;
 mod failure;
+mod health;
 mod limits;
 mod manifest;
 mod origin;
 mod server;
+mod settings;
 mod site;
 mod submission;
-mod tls;
 mod vault;
 
 use anyhow::{Context as _, ensure};
@@ -22,13 +23,15 @@ use manifest::Manifest;
 use origin::Origin;
 use rustix::mm::{MlockAllFlags, mlockall};
 use rustix::process::{DumpableBehavior, Resource, Rlimit, getrlimit, set_dumpable_behavior, setrlimit};
+use settings::Settings;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{SystemTime, UNIX_EPOCH};
-use tally_client::{Client, Profile};
 use tally_domain::UnixMillis;
+use tally_reload::Reloader;
 
+const PROGRAM: &str = "tally-collect";
 const CONFIG_DEFAULT: &str = "/etc/tally-collect/collect.toml";
 
 /// Serve a card form, store each card in a token domain, and return its card token.
@@ -41,7 +44,7 @@ struct Args {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Serve the card form until SIGTERM.
+    /// Serve the card form until SIGTERM. SIGHUP reloads the configuration.
     Serve {
         /// The configuration file.
         #[arg(long, value_name = "FILE", default_value = CONFIG_DEFAULT)]
@@ -74,10 +77,13 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    match run(Args::parse().command) {
+    let outcome = run(Args::parse().command);
+    tally_monitor::log::flush();
+    match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            log(format_args!("{error:#}"));
+            // Unlike a line of the log, this message may have several lines.
+            let _ = writeln!(std::io::stderr(), "{PROGRAM}: {error:#}");
             ExitCode::FAILURE
         }
     }
@@ -103,16 +109,18 @@ fn run(command: Command) -> anyhow::Result<()> {
 }
 
 async fn serve(path: &Path, only_check: bool) -> anyhow::Result<()> {
-    let config = Config::load(path)?;
-    let tls = config.tls.as_ref().map(tls::acceptor).transpose()?;
-    let client = Client::new(Profile::load(&config.profile)?)?;
-    vault::check_profile(&client)?;
+    let reloader = Reloader::with_sighup()?;
+    let settings = Settings::load(path)?;
     if !only_check {
         // The domains are checked for each card instead, so that the collector can start while the nodes are down.
-        return server::Server::new(config, client, tls).run().await;
+        let server = server::Server::new(settings);
+        return tokio::select! {
+            outcome = server.clone().run() => outcome,
+            never = server.keep_current(reloader, path) => match never {},
+        };
     }
-    for domain in config.shops.iter().flat_map(|shop| &shop.domains) {
-        vault::suitable_domain(&client, domain).await?;
+    for domain in settings.config.shops.iter().flat_map(|shop| &shop.domains) {
+        vault::suitable_domain(&settings.client, domain).await?;
     }
     Ok(writeln!(std::io::stdout(), "{} is valid", path.display())?)
 }
@@ -134,7 +142,7 @@ fn protect_memory(is_quiet: bool) -> anyhow::Result<()> {
 
 /// Writes a line to standard error. Callers never pass anything that a visitor has sent.
 fn log(message: impl std::fmt::Display) {
-    let _ = writeln!(std::io::stderr(), "tally-collect: {message}");
+    tally_monitor::log::line(PROGRAM, message);
 }
 
 fn now() -> UnixMillis {

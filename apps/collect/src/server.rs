@@ -1,11 +1,12 @@
 //! Accepts connections, and answers their HTTP requests.
 
-use crate::config::{Config, Shop};
+use crate::config::Shop;
 use crate::failure::Failure;
 use crate::limits::{Attempts, Connections, Visitor, WINDOW};
-use crate::site::{self, Headers, Site};
+use crate::settings::Settings;
+use crate::site::{self, Headers};
 use crate::submission::Submission;
-use crate::{log, vault};
+use crate::{PROGRAM, health, log, vault};
 use anyhow::Context as _;
 use http::{Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Full};
@@ -16,15 +17,16 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use parking_lot::Mutex;
 use std::convert::Infallible;
 use std::net::IpAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tally_client::Client;
+use tally_monitor::Monitor;
+use tally_reload::{Live, Reloader, Status};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-use tokio_rustls::TlsAcceptor;
 use zeroize::Zeroizing;
 
 /// Maximum size of a submission: the longest ticket and a card, with room for JSON escapes.
@@ -48,25 +50,41 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 const JSON: &str = "application/json";
 
 pub struct Server {
-    config: Config,
-    site: Site,
-    client: Client,
-    tls: Option<TlsAcceptor>,
+    settings: Live<Settings>,
+    reloads: Status,
+    monitor: Monitor,
     attempts: Mutex<Attempts>,
 }
 
 impl Server {
-    pub fn new(config: Config, client: Client, tls: Option<TlsAcceptor>) -> Arc<Self> {
-        let attempts = Mutex::new(Attempts::new(config.attempts_per_ip(), Instant::now()));
-        Arc::new(Self { site: Site::new(&config), config, client, tls, attempts })
+    pub fn new(settings: Settings) -> Arc<Self> {
+        let attempts = Mutex::new(Attempts::new(settings.config.attempts_per_ip(), Instant::now()));
+        Arc::new(Self {
+            settings: Live::new(settings),
+            reloads: Status::default(),
+            monitor: Monitor::new(PROGRAM),
+            attempts,
+        })
+    }
+
+    /// Takes up changed certificates, and the configuration at `path` on SIGHUP.
+    pub async fn keep_current(&self, reloader: Reloader, path: &Path) -> Infallible {
+        let reconfigure = async || {
+            let settings = self.settings.get().successor(path).await?;
+            self.attempts.lock().set_max(settings.config.attempts_per_ip());
+            self.settings.set(settings);
+            Ok(())
+        };
+        reloader.run(self.reloads.clone(), || self.settings.get().parts(), reconfigure, |line| log(line)).await
     }
 
     /// Serves until SIGTERM or SIGINT, and then waits for the open connections.
     pub async fn run(self: Arc<Self>) -> anyhow::Result<()> {
         let mut terminate = signal(SignalKind::terminate())?;
         let mut interrupt = signal(SignalKind::interrupt())?;
-        let address = self.config.listen;
+        let address = self.settings.get().config.listen;
         let listener = TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address}"))?;
+        let mut probes = Box::pin(self.serve_probes(self.bind_probes().await?));
         log(format_args!("listening on {}", listener.local_addr()?));
         let connections = Connections::default();
         let mut tasks = JoinSet::new();
@@ -74,6 +92,7 @@ impl Server {
             let accepted = tokio::select! {
                 accepted = listener.accept() => accepted,
                 Some(_) = tasks.join_next() => continue,
+                () = &mut probes => break,
                 _ = terminate.recv() => break,
                 _ = interrupt.recv() => break,
             };
@@ -81,7 +100,7 @@ impl Server {
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             };
-            if let Some(slot) = connections.admit(&self.config, peer.ip()) {
+            if let Some(slot) = connections.admit(&self.settings.get().config, peer.ip()) {
                 let server = self.clone();
                 tasks.spawn(async move {
                     server.connection(stream, peer.ip()).await;
@@ -90,13 +109,28 @@ impl Server {
             }
         }
         drop(listener);
+        drop(probes);
         while tasks.join_next().await.is_some() {}
         Ok(())
     }
 
+    async fn bind_probes(&self) -> anyhow::Result<Option<TcpListener>> {
+        let Some(address) = self.settings.get().config.monitor_listen else { return Ok(None) };
+        let listener = TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address}"))?;
+        log(format_args!("monitoring on {}", listener.local_addr()?));
+        Ok(Some(listener))
+    }
+
+    /// Never completes.
+    async fn serve_probes(&self, listener: Option<TcpListener>) {
+        let Some(listener) = listener else { return std::future::pending().await };
+        let respond = |probe| health::respond(self.settings.get(), &self.monitor, &self.reloads, probe);
+        tally_monitor::serve(listener, respond).await;
+    }
+
     async fn connection(&self, stream: TcpStream, peer: IpAddr) {
-        let Some(tls) = &self.tls else { return self.serve_http(stream, peer).await };
-        if let Ok(Ok(stream)) = timeout(READ_TIMEOUT, tls.accept(stream)).await {
+        let Some(tls) = self.settings.get().tls.clone() else { return self.serve_http(stream, peer).await };
+        if let Ok(Ok(stream)) = timeout(READ_TIMEOUT, tls.get().acceptor.accept(stream)).await {
             self.serve_http(stream, peer).await;
         }
     }
@@ -104,7 +138,13 @@ impl Server {
     /// Answers one request. Without keep-alive, idle browsers hold no connections, and no buffer with a card stays
     /// attached to one.
     async fn serve_http(&self, stream: impl AsyncRead + AsyncWrite + Unpin + 'static, peer: IpAddr) {
-        let service = service_fn(|request| async move { Ok::<_, Infallible>(self.respond(request, peer).await) });
+        let service = service_fn(|request: Request<Incoming>| async move {
+            let started = Instant::now();
+            let api = if request.method() == Method::POST { "cards" } else { "form" };
+            let response = self.respond(request, peer).await;
+            self.monitor.count(api, response.status(), started.elapsed());
+            Ok::<_, Infallible>(response)
+        });
         let mut http = http1::Builder::new();
         http.keep_alive(false).max_buf_size(HEAD_MAX_BYTES).timer(TokioTimer::new()).header_read_timeout(READ_TIMEOUT);
         // A broken connection is the visitor's concern, and logging it would let anyone fill the log.
@@ -112,19 +152,20 @@ impl Server {
     }
 
     async fn respond(&self, request: Request<Incoming>, peer: IpAddr) -> Response<Full<Bytes>> {
+        let settings = self.settings.get();
         let method = request.method();
         let path = request.uri().path();
         if matches!(*method, Method::GET | Method::HEAD)
-            && let Some(file) = self.site.find(path, request.uri().query().unwrap_or_default())
+            && let Some(file) = settings.site.find(path, request.uri().query().unwrap_or_default())
         {
             return response(StatusCode::OK, &file.headers, file.body.clone());
         }
         let shop_path = path.strip_suffix("/cards").filter(|_| method == Method::POST);
-        let outcome = match self.config.shops.iter().find(|shop| shop_path == Some(&shop.path())) {
-            Some(shop) => self.submit(shop, request, peer).await,
+        let outcome = match settings.config.shops.iter().find(|shop| shop_path == Some(&shop.path())) {
+            Some(shop) => self.submit(&settings, shop, request, peer).await,
             None => Err(Failure::NotFound),
         };
-        let mut headers = site::headers(&self.config.url, JSON);
+        let mut headers = site::headers(&settings.config.url, JSON);
         if matches!(outcome, Err(Failure::TooManyAttempts)) {
             headers.insert("retry-after", WINDOW.as_secs().to_string());
         }
@@ -134,13 +175,19 @@ impl Server {
         }
     }
 
-    async fn submit(&self, shop: &Shop, request: Request<Incoming>, peer: IpAddr) -> Result<String, Failure> {
+    async fn submit(
+        &self,
+        settings: &Settings,
+        shop: &Shop,
+        request: Request<Incoming>,
+        peer: IpAddr,
+    ) -> Result<String, Failure> {
         let (head, body) = request.into_parts();
         // Read the body even if it will be rejected. Closing with unread data could discard the response.
         let body = timeout(READ_TIMEOUT, read_body(body)).await.map_err(|_| Failure::Request("the body is late"))??;
         // Apps send no `Origin`. These checks precede the count, so that a foreign page cannot use up the attempts of
         // the people who visit it.
-        if head.headers.get(header::ORIGIN).is_some_and(|origin| origin != self.config.url.as_str()) {
+        if head.headers.get(header::ORIGIN).is_some_and(|origin| origin != settings.config.url.as_str()) {
             return Err(Failure::Request("only the collector's own pages may post from a browser; check `url`"));
         }
         let media_type =
@@ -148,12 +195,12 @@ impl Server {
         if !media_type.is_some_and(|media_type| media_type.trim().eq_ignore_ascii_case(JSON)) {
             return Err(Failure::Request("the content type must be application/json"));
         }
-        if !self.attempts.lock().admit(Visitor::of(&self.config, peer, &head.headers), Instant::now()) {
+        if !self.attempts.lock().admit(Visitor::of(&settings.config, peer, &head.headers), Instant::now()) {
             return Err(Failure::TooManyAttempts);
         }
-        let submission = Submission::read(&body, &self.config.url, shop, crate::now())?;
+        let submission = Submission::read(&body, &settings.config.url, shop, crate::now())?;
         drop(body);
-        let stored = timeout(VAULT_TIMEOUT, vault::store(&self.client, &submission)).await.unwrap_or_else(|_| {
+        let stored = timeout(VAULT_TIMEOUT, vault::store(&settings.client, &submission)).await.unwrap_or_else(|_| {
             log("the nodes did not store a card in time");
             Err(Failure::Unavailable)
         });

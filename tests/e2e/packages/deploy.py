@@ -40,6 +40,19 @@ class Kubernetes(unittest.TestCase):
             for kind in ("Service", "StatefulSet"):
                 self.assertEqual(kubernetes_validate.validate(OBJECTS[kind], version, strict=True), version)
 
+    def test_sidecar_matches_the_api_schema_and_its_own_configuration(self) -> None:
+        config, deployment = yaml.safe_load_all((ROOT / "deploy/container/kubernetes-agent.yaml").read_text())
+        for version in KUBERNETES_VERSIONS:
+            for item in (config, deployment):
+                self.assertEqual(kubernetes_validate.validate(item, version, strict=True), version)
+        (agent,) = deployment["spec"]["template"]["spec"]["initContainers"]
+        self.assertEqual(agent["image"].partition(":")[2], VERSION)
+        settings = tomllib.loads(config["data"]["agent.toml"])
+        for probe in ("startupProbe", "livenessProbe", "readinessProbe"):
+            self.assertEqual(settings["monitor_listen"], f"0.0.0.0:{agent[probe]['httpGet']['port']}")
+        folders = {str(Path(file).parent) for file in (agent["command"][-1], settings["profile"], settings["socket"])}
+        self.assertEqual(folders, {mount["mountPath"] for mount in agent["volumeMounts"]})
+
     def test_the_schema_rejects_a_misspelt_field(self) -> None:
         wrong = copy.deepcopy(STATEFUL_SET)
         wrong["spec"]["template"]["spec"]["securityContext"]["fsGruop"] = 1

@@ -1,5 +1,9 @@
 //! The agent's configuration file. docs/reference/agent-configuration.md describes each setting.
 
+mod versions;
+
+pub(crate) use versions::VersionNumber;
+
 use anyhow::{Context as _, ensure};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
@@ -29,6 +33,8 @@ pub(crate) struct Config {
     pub(crate) socket: Option<PathBuf>,
     #[serde(default, deserialize_with = "listen_address")]
     pub(crate) listen: Option<SocketAddr>,
+    /// A listener for probes and metrics only.
+    pub(crate) monitor_listen: Option<SocketAddr>,
     pub(crate) token_file: Option<PathBuf>,
     #[serde(default)]
     pub(crate) hosts: Vec<String>,
@@ -68,12 +74,17 @@ pub(crate) struct KeyConfig {
     pub(crate) public_key: Option<String>,
     /// Pins one of the root key's addresses.
     pub(crate) address: Option<String>,
+    /// Replaces the thumbprint as the key's ID, in its JWTs and in key sets.
+    pub(crate) kid: Option<String>,
     /// Whether the transit API and the PKCS#11 module serve the key.
     #[serde(default)]
     pub(crate) tools: bool,
     pub(crate) certificate: Option<PathBuf>,
     /// The validity of a tool's signing request, which is the time that approvers have.
     pub(crate) tool_valid_for: Option<Span>,
+    /// If there are any, the table's name stands for them, and the highest signs.
+    #[serde(default)]
+    versions: BTreeMap<VersionNumber, versions::VersionConfig>,
 }
 
 /// The calls that are enabled for a token domain.
@@ -118,6 +129,12 @@ fn is_well_formed(pin: &str, hex_digits: RangeInclusive<usize>, characters: Rang
         || (digits == pin && characters.contains(&pin.len()) && pin.bytes().all(|byte| byte.is_ascii_alphanumeric()))
 }
 
+fn check_kid(name: &KeyName, kid: Option<&str>) -> anyhow::Result<()> {
+    let mut header = tally_client::JwtHeader::default();
+    header.kid = kid.map(String::from);
+    header.check().with_context(|| format!("[keys.{name}]"))
+}
+
 fn tool_wait_default() -> Span {
     TOOL_WAIT_DEFAULT
 }
@@ -133,7 +150,7 @@ impl Config {
         let mut config = parsed.map_err(|error| UsageError(format!("{}: {error:#}", path.display())))?;
         let folder = path.parent().unwrap_or(Path::new(""));
         let tls = config.tls.iter_mut().flat_map(|tls| [&mut tls.cert, &mut tls.key]);
-        let certificates = config.keys.values_mut().filter_map(|key| key.certificate.as_mut());
+        let certificates = config.keys.values_mut().flat_map(KeyConfig::certificates_mut);
         let others = [&mut config.profile].into_iter().chain(&mut config.socket).chain(&mut config.token_file);
         let send = config.send.iter_mut().map(|send| &mut send.config);
         tls.chain(certificates).chain(others).chain(send).for_each(|file| *file = folder.join(&*file));
@@ -156,6 +173,8 @@ impl Config {
                 key.tools || !is_for_tools,
                 "[keys.{name}]: `certificate` and `tool_valid_for` need `tools = true`"
             );
+            check_kid(name, key.kid.as_deref())?;
+            key.check_versions(name)?;
             // An EVM address has 20 bytes. The others range from the shortest in Base58 to the longest in Bech32.
             ensure!(
                 key.address.as_ref().is_none_or(|pin| is_well_formed(pin, 40..=40, 26..=90)),

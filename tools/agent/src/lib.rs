@@ -7,13 +7,16 @@
 //! nodes it is an ordinary client.
 
 mod api;
+mod check;
 mod config;
 mod guard;
+mod health;
 mod http;
 mod jwks;
 mod keys;
 mod log;
 mod problem;
+mod reload;
 mod router;
 mod secrets;
 mod server;
@@ -23,46 +26,57 @@ pub mod testing;
 mod transit;
 mod verify;
 
-use anyhow::Context as _;
+pub use check::check;
+
 use config::Config;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_client::{Client, ClientError, Profile};
+use tally_monitor::Monitor;
+use tally_reload::{Live, Reloader, Status, Watched, tls};
 use tally_sender::Sender;
 use tokio::task::LocalSet;
 
 /// The pause before the sender starts again after a fault, such as a full disk, that an operator has to repair.
 const SENDER_RESTART_PAUSE: Duration = Duration::from_secs(10);
 
-/// The state that all calls share.
+/// The state that all calls share. SIGHUP replaces it, and a call keeps the one that it began with.
 pub(crate) struct Agent {
     config: Config,
     client: Client,
     guard: guard::Guard,
     keys: keys::KeyCache,
-    ledger: api::Ledger,
+    ledger: Arc<api::Ledger>,
     transit: transit::Transit,
     jwks: jwks::Jwks,
-    sender: Option<Sender>,
+    sender: Option<Arc<Sender>>,
+    tls: Option<Watched<tls::Listener>>,
+    reloads: Status,
+    monitor: Monitor,
 }
 
 impl Agent {
-    /// Reads the configuration and all files that it names, without contacting a node.
-    fn load(path: &Path) -> anyhow::Result<(Self, Option<tokio_rustls::TlsAcceptor>)> {
+    /// Reads the configuration and all files that it names, without contacting a node. What protects a request or a
+    /// payment is shared with the `previous` state.
+    fn load(path: &Path, previous: Option<&Self>) -> anyhow::Result<Self> {
         let config = Config::load(path)?;
-        let tls = config.tls.as_ref().map(secrets::tls_acceptor).transpose()?;
-        let agent = Self {
+        Ok(Self {
+            tls: config.tls.as_ref().map(secrets::listener).transpose()?,
             client: Client::new(Profile::load(&config.profile).map_err(ClientError::from)?)?,
             guard: guard::Guard::new(&config)?,
             keys: keys::KeyCache::default(),
-            ledger: api::Ledger::default(),
-            transit: transit::Transit::new(&config)?,
+            ledger: previous.map(|agent| agent.ledger.clone()).unwrap_or_default(),
+            transit: transit::Transit::new(&config, previous.map(|agent| &agent.transit))?,
             jwks: jwks::Jwks::default(),
-            sender: config.send.as_ref().map(|send| Sender::open(&send.config)).transpose()?,
+            sender: match previous {
+                Some(agent) => agent.sender.clone(),
+                None => config.send.as_ref().map(|send| Sender::open(&send.config)).transpose()?.map(Arc::new),
+            },
+            reloads: previous.map(|agent| agent.reloads.clone()).unwrap_or_default(),
+            monitor: previous.map_or_else(|| Monitor::new(log::PROGRAM), |agent| agent.monitor.clone()),
             config,
-        };
-        Ok((agent, tls))
+        })
     }
 }
 
@@ -75,20 +89,23 @@ pub fn serve(config: &Path) -> anyhow::Result<()> {
     // One thread avoids a handover between threads in each call, and keeps memory use independent of the CPU count.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     LocalSet::new().block_on(&runtime, async {
-        let (agent, tls) = Agent::load(config)?;
+        let reloader = Reloader::with_sighup()?;
+        let agent = Agent::load(config, None)?;
         if !agent.config.domains.is_empty() {
             secrets::lock_memory();
         }
-        let agent = Arc::new(agent);
-        tokio::task::spawn_local(load_key_sets(agent.clone()));
-        tokio::task::spawn_local(send_payments(agent.clone()));
-        server::run(agent, tls).await
+        if let Some(sender) = &agent.sender {
+            tokio::task::spawn_local(send_payments(sender.clone()));
+        }
+        let agent = Live::new(agent);
+        tokio::task::spawn_local(load_key_sets(agent.get()));
+        tokio::task::spawn_local(reload::keep_current(agent.clone(), reloader, config.into()));
+        server::run(agent).await
     })
 }
 
 /// Keeps the sender's thread running. It ends with the process, which is safe at any step.
-async fn send_payments(agent: Arc<Agent>) {
-    let Some(sender) = &agent.sender else { return };
+async fn send_payments(sender: Arc<Sender>) {
     loop {
         let error = match sender.start(|problem| log::line(format_args!("[send]: {problem}"))) {
             Ok(mut running) => running.failure().await,
@@ -104,21 +121,4 @@ async fn load_key_sets(agent: Arc<Agent>) {
     if let Err(error) = jwks::check(&agent).await {
         log::line(format_args!("{error:#}"));
     }
-}
-
-/// Checks the configuration and its files, and compares its keys and token domains with those of the nodes.
-///
-/// # Errors
-/// The first fault.
-pub async fn check(config: &Path) -> anyhow::Result<()> {
-    let (agent, _) = Agent::load(config)?;
-    for name in agent.config.keys.keys() {
-        let key = agent.key(name).await;
-        key.map_err(|problem| anyhow::anyhow!("[keys.{name}]: {}: {}", problem.reason, problem.detail))?;
-    }
-    for name in agent.config.domains.keys() {
-        agent.client.domain(name).await.with_context(|| format!("[domains.{name}]"))?;
-    }
-    transit::check(&agent).await?;
-    jwks::check(&agent).await
 }

@@ -2,14 +2,12 @@
 
 use http::StatusCode;
 use std::fmt::Display;
-use std::io::Write as _;
 use tally_domain::RequestId;
 
-/// Writes one line. A node chooses some of the text, so control characters are replaced.
+pub(crate) const PROGRAM: &str = "tally agent";
+
 pub(crate) fn line(message: impl Display) {
-    let line = format!("tally agent: {message}").replace(char::is_control, " ") + "\n";
-    // A closed log must not stop the agent.
-    let _ = std::io::stderr().write_all(line.as_bytes());
+    tally_monitor::log::line(PROGRAM, message);
 }
 
 /// Logs a call that was not carried out. It has no request ID if it was refused before an intent was built.

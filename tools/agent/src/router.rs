@@ -1,16 +1,17 @@
-//! Applies the guards to a call, reads its body, and passes it to one of the three APIs.
+//! Applies the guards to a call, reads its body, and passes it to one of the APIs.
 
 use crate::guard::{Access, Transport};
 use crate::http::{Request, Response, set_header};
 use crate::problem::Problem;
-use crate::{Agent, api, jwks, transit};
+use crate::{Agent, api, health, jwks, transit};
 use http::StatusCode;
 use http::header::CONNECTION;
 use http::request::Parts;
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
-use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
+use tally_monitor::Probe;
+use tally_reload::Live;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 use zeroize::Zeroizing;
@@ -35,26 +36,47 @@ enum Api {
     Json,
     Transit,
     Jwks,
+    Probe(Probe),
+}
+
+impl Api {
+    fn label(self) -> &'static str {
+        match self {
+            Self::Json => "json",
+            Self::Transit => "transit",
+            Self::Jwks => "jwks",
+            Self::Probe(_) => "probe",
+        }
+    }
 }
 
 pub(crate) struct Router {
-    agent: Arc<Agent>,
+    agent: Live<Agent>,
     /// One permit for each byte.
     bodies: Semaphore,
 }
 
 impl Router {
-    pub(crate) fn new(agent: Arc<Agent>) -> Self {
+    pub(crate) fn new(agent: Live<Agent>) -> Self {
         Self { agent, bodies: Semaphore::new(BODIES_MAX_BYTES) }
     }
 
     pub(crate) async fn respond(&self, request: http::Request<Incoming>, transport: Transport) -> Response {
+        let started = Instant::now();
         let (head, body) = request.into_parts();
         let api = match head.uri.path() {
-            path if path.starts_with("/v1/transit/") || path.starts_with("/v1/auth/") => Api::Transit,
+            path if transit::answers(path, &head.headers) && !api::has_path(path) => Api::Transit,
             path if path.starts_with("/jwks/") => Api::Jwks,
             _ => Api::Json,
         };
+        let api = Probe::of(&head.method, head.uri.path()).map_or(api, Api::Probe);
+        let response = self.dispatch(api, head, body, transport).await;
+        self.agent.get().monitor.count(api.label(), response.status(), started.elapsed());
+        response
+    }
+
+    async fn dispatch(&self, api: Api, head: Parts, body: Incoming, transport: Transport) -> Response {
+        let agent = self.agent.get();
         let (body, _room) = match self.admit(api, &head, body, transport).await {
             Ok(admitted) => admitted,
             Err(problem) => {
@@ -68,9 +90,10 @@ impl Router {
         let query = head.uri.query().unwrap_or_default().into();
         let request = Request { method: head.method, path, query, headers: head.headers, body };
         match api {
-            Api::Json => Box::pin(api::respond(&self.agent, request)).await,
-            Api::Transit => Box::pin(transit::respond(&self.agent, request)).await,
-            Api::Jwks => Box::pin(jwks::respond(&self.agent, request)).await,
+            Api::Json => Box::pin(api::respond(&agent, request)).await,
+            Api::Transit => Box::pin(transit::respond(&agent, request)).await,
+            Api::Probe(probe) => Box::pin(health::respond(agent, probe)).await,
+            Api::Jwks => Box::pin(jwks::respond(&agent, request)).await,
         }
     }
 
@@ -81,8 +104,14 @@ impl Router {
         body: Incoming,
         transport: Transport,
     ) -> Result<(Zeroizing<Vec<u8>>, Option<SemaphorePermit<'_>>), Problem> {
-        let access = if api == Api::Jwks { Access::Public } else { Access::Private };
-        self.agent.guard.admit(head, transport, access)?;
+        let access = if matches!(api, Api::Jwks | Api::Probe(Probe::Liveness | Probe::Readiness))
+            || transit::is_public(head.uri.path())
+        {
+            Access::Public
+        } else {
+            Access::Private
+        };
+        self.agent.get().guard.admit(head, transport, access)?;
         if access == Access::Public || body.is_end_stream() {
             return Ok((Zeroizing::default(), None));
         }

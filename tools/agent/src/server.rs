@@ -5,7 +5,7 @@ use crate::guard::Transport;
 use crate::http::set_header;
 use crate::router::Router;
 use crate::socket::Socket;
-use crate::{Agent, log};
+use crate::{Agent, health, log};
 use anyhow::Context as _;
 use http::StatusCode;
 use http::header::CONNECTION;
@@ -18,6 +18,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
+use tally_reload::Live;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::signal::unix::{SignalKind, signal};
@@ -63,11 +64,12 @@ struct Listener {
 }
 
 /// Serves until SIGTERM or SIGINT, and then lets the running calls finish.
-pub(crate) async fn run(agent: Arc<Agent>, tls: Option<TlsAcceptor>) -> anyhow::Result<()> {
+pub(crate) async fn run(live: Live<Agent>) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let (stop, stopping) = watch::channel(false);
-    let router = Rc::new(Router::new(agent.clone()));
+    let agent = live.get();
+    let router = Rc::new(Router::new(live.clone()));
     let listener = |transport| {
         let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         Listener { router: router.clone(), transport, slots, stopping: stopping.clone() }
@@ -76,10 +78,12 @@ pub(crate) async fn run(agent: Arc<Agent>, tls: Option<TlsAcceptor>) -> anyhow::
     let mut announcement = String::new();
     if let Some(address) = agent.config.listen {
         let tcp = TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address}"))?;
-        let scheme = if tls.is_some() { "https" } else { "http" };
+        let scheme = if agent.tls.is_some() { "https" } else { "http" };
         announcement += &format!("listening on {scheme}://{}\n", tcp.local_addr()?);
         let accept = async move || Ok(tcp.accept().await?.0);
-        let serve = move |listener: Listener, stream| listener.serve_tcp(stream, tls.clone());
+        let live = live.clone();
+        let acceptor = move || live.get().tls.as_ref().map(|tls| tls.get().acceptor.clone());
+        let serve = move |listener: Listener, stream| listener.serve_tcp(stream, acceptor());
         listeners.spawn_local(listener(Transport::Network).run(accept, serve));
     }
     if let Some(path) = &agent.config.socket {
@@ -88,6 +92,14 @@ pub(crate) async fn run(agent: Arc<Agent>, tls: Option<TlsAcceptor>) -> anyhow::
         let accept = async move || socket.accept().await;
         listeners.spawn_local(listener(Transport::Socket).run(accept, Listener::serve));
     }
+    let mut probes = JoinSet::new();
+    if let Some(address) = agent.config.monitor_listen {
+        let tcp = TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address}"))?;
+        announcement += &format!("monitoring on {}\n", tcp.local_addr()?);
+        probes.spawn_local(tally_monitor::serve(tcp, move |probe| health::respond(live.get(), probe)));
+    }
+    // Otherwise its connections to the nodes would stay open after a reload.
+    drop(agent);
     // Nobody has to read standard output.
     let _ = writeln!(std::io::stdout(), "{announcement}ready");
     tokio::select! {
@@ -95,10 +107,12 @@ pub(crate) async fn run(agent: Arc<Agent>, tls: Option<TlsAcceptor>) -> anyhow::
         _ = interrupt.recv() => (),
     }
     log::line("stopping");
+    drop(probes);
     stop.send_replace(true);
     if timeout(SHUTDOWN_TIMEOUT, listeners.join_all()).await.is_err() {
         log::line("some calls have not finished; their callers can repeat them with the same Idempotency-Key");
     }
+    tally_monitor::log::flush();
     Ok(())
 }
 

@@ -1,0 +1,41 @@
+//! The agent's readiness, and its answers to probes.
+
+use crate::Agent;
+use crate::http::Response;
+use http::StatusCode;
+use std::sync::Arc;
+use tally_monitor::{Fault, Probe, Unready, Vitals, check_cluster};
+
+pub(crate) async fn respond(agent: Arc<Agent>, probe: Probe) -> Response {
+    let sender_expiry = agent.sender.as_ref().and_then(|sender| sender.signer().0.certificate_expiry());
+    let vitals = Vitals {
+        client_expiry: agent.client.certificate_expiry().into_iter().chain(sender_expiry).min(),
+        listener_expiry: agent.tls.as_ref().map(|tls| tls.get().expires_at),
+        reload_failures: agent.reloads.failures(),
+        is_current: agent.reloads.is_current(),
+    };
+    agent.monitor.respond(probe, Box::pin(agent.check_keys()), vitals).await
+}
+
+impl Agent {
+    /// Whether all keys and token domains can be used. Anonymous callers may learn the result.
+    pub(crate) async fn readiness(&self) -> Result<(), Unready> {
+        self.monitor.readiness(Box::pin(self.check_keys())).await
+    }
+
+    async fn check_keys(&self) -> Result<(), Fault> {
+        let keys: Vec<_> = self.config.current_keys().cloned().collect();
+        let domains: Vec<_> = self.config.domains.keys().cloned().collect();
+        check_cluster(&self.client, &keys, &domains).await?;
+        // The agent itself refuses a key that differs from its pin, or that only one node has reported.
+        for name in &keys {
+            if let Err(problem) = self.key(name).await {
+                let is_outage = problem.status == StatusCode::SERVICE_UNAVAILABLE;
+                let reason = if is_outage { Unready::NodesUnavailable } else { Unready::KeyUnusable };
+                return Err(reason.because(problem.detail));
+            }
+        }
+        let Some((client, key)) = self.sender.as_ref().map(|sender| sender.signer()) else { return Ok(()) };
+        check_cluster(&client, &[key], &[]).await
+    }
+}
