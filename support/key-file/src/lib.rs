@@ -21,5 +21,5 @@ pub use error::KeyFileError;
 pub use parse::{KEY_FILE_MAX_BYTES, KeyFile};
 pub use path::WalletPath;
 pub use search::{ACCOUNTS_SEARCHED, FoundKey, INDICES_SEARCHED};
-pub use signing_key::{SigningKeyError, SigningKeyFile, SigningKeyType};
+pub use signing_key::{SigningKeyError, SigningKeyFile};
 pub use words::Passphrase;

@@ -1,4 +1,4 @@
-//! Finds the one signing key, and its certificates, in a PEM, DER or PKCS#12 file.
+//! Finds the one signing key in a PEM, DER or PKCS#12 file.
 
 mod decrypt;
 mod error;
@@ -19,37 +19,12 @@ type Result<T> = std::result::Result<T, SigningKeyError>;
 /// The first bytes of Java's own formats, JKS and JCEKS.
 const JAVA_MAGICS: [[u8; 4]; 2] = [[0xfe, 0xed, 0xfe, 0xed], [0xce; 4]];
 
-/// The curve or size of a key. A file does not say which padding an RSA key signs with.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SigningKeyType {
-    /// ECDSA on P-256.
-    P256,
-    /// ECDSA on P-384.
-    P384,
-    /// ECDSA on secp256k1.
-    Secp256k1,
-    /// Ed25519.
-    Ed25519,
-    /// RSA with 2048 bits.
-    Rsa2048,
-    /// RSA with 3072 bits.
-    Rsa3072,
-    /// RSA with 4096 bits.
-    Rsa4096,
-}
-
 /// A private key that an HSM can import.
 pub struct SigningKeyFile {
-    /// The curve or size.
-    pub key_type: SigningKeyType,
     /// The key as PKCS#8 of version 1 without attributes, whichever form the file had.
     pub pkcs8: Zeroizing<Vec<u8>>,
     /// The SubjectPublicKeyInfo in DER.
     pub spki: Vec<u8>,
-    /// The key within `spki`: an uncompressed point, 32 bytes for Ed25519, or an RSAPublicKey of PKCS#1.
-    pub public_key: Vec<u8>,
-    /// The file's certificates in DER. The first is the key's own.
-    pub certificates: Vec<Vec<u8>>,
 }
 
 impl SigningKeyFile {
@@ -63,34 +38,23 @@ impl SigningKeyFile {
             return Err(SigningKeyError::TooLarge);
         }
         let decryptor = Decryptor::new(password.unwrap_or_default());
-        let mut contents = Contents { decryptor, keys: Vec::new(), certificates: Vec::new() };
+        let mut contents = Contents { decryptor, keys: Vec::new() };
         match contents.read_file(bytes) {
             Err(SigningKeyError::WrongPassword) if password.is_none() => return Err(SigningKeyError::NeedsPassword),
             other => other?,
         }
-        let mut file = match contents.keys.as_slice() {
-            [] => return Err(SigningKeyError::NoKey),
-            [key] => private::read(key)?,
-            keys => return Err(SigningKeyError::SeveralKeys(keys.len())),
-        };
-        let mut others = Vec::new();
-        for certificate in contents.certificates {
-            let list = if certifies(&certificate, &file.spki)? { &mut file.certificates } else { &mut others };
-            list.push(certificate);
+        match contents.keys.as_slice() {
+            [] => Err(SigningKeyError::NoKey),
+            [key] => private::read(key),
+            keys => Err(SigningKeyError::SeveralKeys(keys.len())),
         }
-        if file.certificates.is_empty() && !others.is_empty() {
-            return Err(SigningKeyError::ForeignCertificates);
-        }
-        file.certificates.extend(others);
-        Ok(file)
     }
 }
 
-/// The keys and certificates that have been found so far, decrypted and in DER.
+/// The keys that have been found so far, decrypted and in DER.
 struct Contents<'a> {
     decryptor: Decryptor<'a>,
     keys: Vec<Zeroizing<Vec<u8>>>,
-    certificates: Vec<Vec<u8>>,
 }
 
 impl Contents<'_> {
@@ -120,12 +84,12 @@ impl Contents<'_> {
             match label {
                 "OPENSSH PRIVATE KEY" => return Err(SigningKeyError::OpenSsh),
                 _ if body.contains("Proc-Type:") => return Err(SigningKeyError::TraditionalEncryption),
-                "CERTIFICATE" | "PRIVATE KEY" | "ENCRYPTED PRIVATE KEY" | "RSA PRIVATE KEY" | "EC PRIVATE KEY" => {
+                "PRIVATE KEY" | "ENCRYPTED PRIVATE KEY" | "RSA PRIVATE KEY" | "EC PRIVATE KEY" => {
                     self.read_der(&decode_base64(body)?)?;
                 }
                 "DSA PRIVATE KEY" => return Err(SigningKeyError::Algorithm),
                 _ if label.contains("PRIVATE KEY") => return Err(SigningKeyError::UnknownFormat),
-                // Such as EC PARAMETERS, which the key repeats.
+                // Such as certificates, and EC PARAMETERS, which the key repeats.
                 _ => {}
             }
         }
@@ -143,7 +107,8 @@ impl Contents<'_> {
                 let [algorithm, encrypted] = first_fields(value)?;
                 self.keys.push(self.decryptor.decrypt(algorithm, encrypted.value())?);
             }
-            [Tag::Sequence, Tag::Sequence, Tag::BitString] => self.certificates.push(der.to_vec()),
+            // A certificate or a public key.
+            [Tag::Sequence, .., Tag::BitString] => {}
             _ => return Err(SigningKeyError::UnknownFormat),
         }
         Ok(())
@@ -157,11 +122,6 @@ fn decode_base64(lines: &str) -> Result<Zeroizing<Vec<u8>>> {
     let mut der = Zeroizing::new(Vec::with_capacity(lines.len()));
     BASE64_STANDARD.decode_vec(joined.as_bytes(), &mut der).map_err(|_| SigningKeyError::Damaged)?;
     Ok(der)
-}
-
-fn certifies(certificate: &[u8], spki: &[u8]) -> Result<bool> {
-    let [signed] = first_fields(AnyRef::from_der(certificate)?)?;
-    Ok(fields(signed)?.contains(&AnyRef::from_der(spki)?))
 }
 
 /// The fields borrow from the input, so they leave no copy of a secret.

@@ -68,7 +68,7 @@ pub fn signing_key(bytes: &[u8]) -> Verdict {
     };
     let again = SigningKeyFile::parse(&key.pkcs8, None).unwrap();
     assert!(again.pkcs8 == key.pkcs8 && again.spki == key.spki, "the round trip fails");
-    Verdict::Accepted(format!("{:?} {}", key.key_type, key.certificates.len()))
+    Verdict::Accepted(key.spki.len().to_string())
 }
 
 pub fn signing_keys() -> Vec<Vec<u8>> {

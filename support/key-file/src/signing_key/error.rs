@@ -20,8 +20,6 @@ pub enum SigningKeyError {
          `keytool -importkeystore -srckeystore FILE -srcalias NAME -destkeystore one.p12`"
     )]
     SeveralKeys(usize),
-    #[error("none of the file's certificates is for its key: check that it is the right key, and if so, remove them")]
-    ForeignCertificates,
     #[error("the file is encrypted: give its password")]
     NeedsPassword,
     #[error("the password is wrong, or the file is damaged: check the password, including its case and any spaces")]

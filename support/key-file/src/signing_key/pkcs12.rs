@@ -12,7 +12,6 @@ const DATA: Oid = Oid::new_unwrap("1.2.840.113549.1.7.1");
 const ENCRYPTED_DATA: Oid = Oid::new_unwrap("1.2.840.113549.1.7.6");
 const KEY_BAG: Oid = Oid::new_unwrap("1.2.840.113549.1.12.10.1.1");
 const ENCRYPTED_KEY_BAG: Oid = Oid::new_unwrap("1.2.840.113549.1.12.10.1.2");
-const CERTIFICATE_BAG: Oid = Oid::new_unwrap("1.2.840.113549.1.12.10.1.3");
 const NESTED_BAGS: Oid = Oid::new_unwrap("1.2.840.113549.1.12.10.1.6");
 
 impl Contents<'_> {
@@ -46,13 +45,9 @@ impl Contents<'_> {
                     let [algorithm, encrypted] = first_fields(inner(content)?)?;
                     self.keys.push(self.decryptor.decrypt(algorithm, encrypted.value())?);
                 }
-                CERTIFICATE_BAG => {
-                    let (_type, certificate) = typed(inner(content)?)?;
-                    self.certificates.push(certificate.value().to_vec());
-                }
                 // Skipping these could hide a second key.
                 NESTED_BAGS => return Err(SigningKeyError::UnsupportedProtection),
-                // Revocation lists and symmetric keys.
+                // Certificates, revocation lists and symmetric keys.
                 _ => {}
             }
         }

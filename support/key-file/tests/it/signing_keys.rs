@@ -1,7 +1,7 @@
 //! Signing keys as OpenSSL, Java and OpenSSH write them. `signing-keys/make.sh` makes the files.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use tally_key_file::{KEY_FILE_MAX_BYTES, SigningKeyError as Error, SigningKeyFile, SigningKeyType};
+use tally_key_file::{KEY_FILE_MAX_BYTES, SigningKeyError as Error, SigningKeyFile};
 
 fn bytes(name: &str) -> Vec<u8> {
     std::fs::read(format!("tests/signing-keys/{name}")).unwrap()
@@ -25,19 +25,9 @@ fn failure(file: &[u8], password: Option<&str>) -> Option<Error> {
 
 #[test]
 fn each_type_has_the_public_key_that_openssl_computes() {
-    for (name, key_type) in [
-        ("p256", SigningKeyType::P256),
-        ("p384", SigningKeyType::P384),
-        ("secp256k1", SigningKeyType::Secp256k1),
-        ("ed25519", SigningKeyType::Ed25519),
-        ("rsa2048", SigningKeyType::Rsa2048),
-        ("rsa3072", SigningKeyType::Rsa3072),
-        ("rsa4096", SigningKeyType::Rsa4096),
-    ] {
+    for name in ["p256", "p384", "secp256k1", "ed25519", "rsa2048", "rsa3072", "rsa4096"] {
         let key = read(&format!("{name}.pem"), None);
-        assert_eq!(key.key_type, key_type);
         assert_eq!(key.spki, bytes(&format!("{name}.spki")));
-        assert!(key.spki.ends_with(&key.public_key));
         assert_eq!(SigningKeyFile::parse(&key.pkcs8, None).unwrap().spki, key.spki);
     }
 }
@@ -55,7 +45,7 @@ fn every_form_of_a_key_gives_the_pkcs8_that_openssl_writes() {
 }
 
 #[test]
-fn pkcs12_gives_the_key_and_its_chain() {
+fn pkcs12_is_read_as_each_tool_writes_it() {
     for (name, password) in [
         ("rsa2048.p12", Some("tiger")),
         ("rsa2048.legacy.p12", Some("tiger")),
@@ -65,7 +55,6 @@ fn pkcs12_gives_the_key_and_its_chain() {
     ] {
         let key = read(name, password);
         assert_eq!(*key.pkcs8, der("rsa2048.pem"), "{name}");
-        assert_eq!(key.certificates, [der("certificate.pem"), der("issuer.pem")], "{name}");
     }
 }
 
@@ -81,7 +70,6 @@ fn pem_is_read_as_people_save_it() {
     ] {
         let key = SigningKeyFile::parse(&file, None).unwrap();
         assert_eq!(*key.pkcs8, der("rsa2048.pem"));
-        assert_eq!(key.certificates, [der("certificate.pem"), der("issuer.pem")]);
     }
 }
 
@@ -111,7 +99,6 @@ fn a_file_that_cannot_be_imported_is_refused_with_its_cause() {
         (bytes("java.jks"), Error::JavaKeystore),
         (bytes("two.p12"), Error::SeveralKeys(2)),
         (["p256.pem", "p384.pem"].map(bytes).concat(), Error::SeveralKeys(2)),
-        (["p256.pem", "certificate.pem"].map(bytes).concat(), Error::ForeignCertificates),
         (bytes("certificate.pem"), Error::NoKey),
         (der("certificate.pem"), Error::NoKey),
         (bytes("java.p12")[..900].to_vec(), Error::Damaged),
