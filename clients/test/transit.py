@@ -5,6 +5,7 @@ import hashlib
 import os
 import re
 import shutil
+import signal
 import socket
 import subprocess
 import sys
@@ -18,6 +19,7 @@ from typing import Any
 import agents
 import cluster
 import hvac
+import jwt
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, padding, utils
 
@@ -37,6 +39,14 @@ RULES = (
 permit (principal, action == Action::"sign_raw", resource)
 when { [Key::"transit-pkcs1", Key::"transit-pss", Key::"transit-unlisted", Key::"transit-cosign"].contains(resource) };
 
+@id("transit-versions")
+permit (principal, action in [Action::"sign_raw", Action::"sign_jwt"], resource)
+when { [Key::"transit-old", Key::"transit-p256-2", Key::"transit-jwt", Key::"transit-jwt-2"].contains(resource) };
+
+@id("transit-batches")
+permit (principal, action == Action::"sign_message", resource == Key::"transit-ed25519")
+when { context.message.bytes <= 16 };
+
 @id("transit-short-messages")
 permit (principal, action == Action::"sign_message", resource == Key::"transit-message")
 when { context.message.bytes <= 16 };
@@ -52,18 +62,30 @@ key = "transit-message"
 action = "sign_message"
 count = 1
 per = "1d"
+
+[[limit]]
+id = "transit-batch-count"
+key = "transit-ed25519"
+action = "sign_message"
+count = 2
+per = "1d"
 """
 KEYS = {
     "transit-pkcs1": "--backing hsm --scheme rsa-3072-pkcs1 --purpose raw",
     "transit-pss": "--backing hsm --scheme rsa-3072 --purpose raw",
     "transit-message": "--backing hsm --scheme ecdsa-p256 --purpose message",
     "transit-approved": "--backing hsm --scheme ecdsa-p256 --purpose raw",
+    "transit-p256-2": "--backing hsm --scheme ecdsa-p256 --purpose raw",
+    "transit-ed25519": "--backing hsm --scheme ed25519 --purpose message",
+    "transit-ed25519-raw": "--backing hsm --scheme ed25519 --purpose raw",
     "transit-jwt": "--backing hsm --scheme ecdsa-p256 --purpose jwt",
     "transit-secp256k1": "--backing hsm --scheme ecdsa-secp256k1 --purpose raw",
     "transit-threshold": "--scheme ed25519 --threshold 2 --purpose message",
 }
 HASHES = {"sha2-256": hashes.SHA256(), "sha2-384": hashes.SHA384(), "sha2-512": hashes.SHA512()}
 MESSAGE = b"release 1.0"
+# The start of a DigestInfo (RFC 8017, 9.2).
+SHA256_INFO = bytes.fromhex("3031300d060960864801650304020105000420")
 # The names of the programs' packages on conda-forge, with their versions.
 PACKAGES = {"cosign": "cosign=3.0.4", "sops": "go-sops=3.13.1"}
 
@@ -74,6 +96,27 @@ def b64(data: bytes) -> str:
 
 def signature_of(response: Any) -> bytes:
     return base64.b64decode(response["data"]["signature"].removeprefix("vault:v1:"), validate=True)
+
+
+@cache
+def pin(key: str) -> str:
+    return cluster.shared().tally(f"key show {key}")["public_key"]
+
+
+def signing_versions(keys: dict[int, str]) -> str:
+    return "".join(f'versions.{n} = {{ key = "{key}", public_key = "{pin(key)}" }}\n' for n, key in keys.items())
+
+
+def reload(agent: agents.Agent, configuration: str) -> None:
+    before = agent.log().count("configuration: reloaded")
+    agent.config.write_text(configuration)
+    agent.process.send_signal(signal.SIGHUP)
+    cluster.wait_for("the reload", lambda: agent.log().count("configuration: reloaded") > before)
+
+
+def outcomes(response: Any) -> list[str]:
+    """The reason of each item of a batch, or "ok"."""
+    return [item.get("error", "ok").partition(":")[0] for item in response["data"]["batch_results"]]
 
 
 def install(program: str) -> Path:
@@ -109,7 +152,7 @@ class TransitCase(unittest.TestCase):
         cls.cluster = cluster.shared()
         create_keys()
         listed = "".join(f"[keys.{name}]\ntools = true\n" for name in [*KEYS, "transit-cosign"])
-        settings = f'tool_wait = "10m"\n{recipe("toml")}{listed}[keys.transit-unlisted]\n'
+        settings = f'tool_wait = "10m"\n{recipe("toml", "[keys")}{listed}[keys.transit-unlisted]\n'
         cls.agent = cls.enterClassContext(cls.new_agent(settings))
         cls.transit = cls.client(cls.agent).secrets.transit
 
@@ -158,12 +201,13 @@ class Hvac(TransitCase):
         self.assertFalse(stranger.is_authenticated())
         self.assertIsNone(self.fails(403, "token", stranger.secrets.transit.sign_data, "transit-p256", b64(MESSAGE)))
 
-    def test_only_listed_p256_keys_rsa_keys_and_keks_are_served(self) -> None:
+    def test_only_listed_keys_that_cannot_hold_funds_are_served(self) -> None:
         listed = sorted([*KEYS, "transit-p256", "transit-kek", "transit-cosign"])
         for strict_http in (False, True):
             transit = self.client(self.agent, strict_http=strict_http).secrets.transit
             self.assertEqual(transit.list_keys()["data"]["keys"], listed)
         refused = {"transit-unlisted": 404, "transit-threshold": 400, "transit-secp256k1": 400, "transit-jwt": 400}
+        refused["transit-ed25519-raw"] = 400
         for name, status in refused.items():
             self.fails(status, "KEY_NOT_SERVED", self.transit.read_key, name)
             self.assertIsNone(self.fails(status, "KEY_NOT_SERVED", self.transit.sign_data, name, b64(MESSAGE)))
@@ -287,6 +331,46 @@ class Hvac(TransitCase):
         with self.cluster.frozen("transit-kek"):
             self.fails(403, "FROZEN", self.transit.decrypt_data, ciphertext=new, **kek)
 
+    def test_context_and_associated_data_cannot_be_exchanged(self) -> None:
+        pairs = [(b"", b""), (b"ab", b""), (b"", b"ab"), (b"a", b"b"), (b"b", b"a")]
+        bindings = [{"context": b64(context), "associated_data": b64(data)} for context, data in pairs]
+        for own in bindings:
+            sealed = self.transit.encrypt_data("transit-kek", b64(MESSAGE), **own)["data"]
+            # As in 0.3.0, the ciphertext is the wrapped data and nothing else.
+            self.assertEqual(base64.b64decode(sealed["ciphertext"].split(":")[2])[:4], b"tlyw")
+            body = {"batch_input": [sealed | binding for binding in bindings]}
+            reply = self.agent.call("PUT", "/v1/transit/decrypt/transit-kek", body)
+            self.assertEqual(outcomes(reply.json), ["ok" if other == own else "BLOB_TAMPERED" for other in bindings])
+
+    def test_mark_of_an_empty_plaintext_cannot_be_added_or_removed(self) -> None:
+        for plaintext in (b"", b"\0"):
+            ciphertext = self.transit.encrypt_data("transit-kek", b64(plaintext))["data"]["ciphertext"]
+            self.assertEqual(self.transit.decrypt_data("transit-kek", ciphertext)["data"]["plaintext"], b64(plaintext))
+            version, _, encoded = ciphertext.rpartition(":")
+            content = base64.b64decode(encoded)
+            changed = b"empty:" + content if plaintext else content.removeprefix(b"empty:")
+            self.fails(400, "BLOB_TAMPERED", self.transit.decrypt_data, "transit-kek", f"{version}:{b64(changed)}")
+
+    def test_rules_and_limits_apply_to_each_item_of_a_batch(self) -> None:
+        items = [{"input": b64(message)} for message in (MESSAGE, MESSAGE * 2, MESSAGE, MESSAGE)]
+        signed = self.transit.sign_data("transit-ed25519", batch_input=items)
+        self.assertEqual(outcomes(signed), ["ok", "POLICY_DENIED", "ok", "VELOCITY_LIMIT"])
+        self.assertEqual(len(self.cluster.signatures("transit-ed25519")), 2)
+
+    def test_repeated_batch_continues_its_pending_requests_even_after_a_reload(self) -> None:
+        agent = self.enterContext(self.new_agent('tool_wait = "10m"\n[keys.transit-approved]\ntools = true\n'))
+        items = [{"input": b64(b"a")}, {"input": b64(b"b")}]
+        sign = partial(self.client(agent).secrets.transit.sign_data, "transit-approved", batch_input=items)
+        pending = sign()
+        self.assertEqual(outcomes(pending), ["APPROVALS_REQUIRED"] * 2)
+        first, second = (item["error"].split()[-1] for item in pending["data"]["batch_results"])
+        self.cluster.approve(first)
+        cluster.wait_for("the signature", lambda: first in self.cluster.signatures("transit-approved"))
+        reload(agent, agent.config.read_text())
+        repeated = sign()
+        self.assertEqual(outcomes(repeated), ["ok", "APPROVALS_REQUIRED"])
+        self.assertIn(second, repeated["data"]["batch_results"][1]["error"])
+
     def test_data_keys(self) -> None:
         for form, bits in (("plaintext", 512), ("wrapped", None)):
             key = self.transit.generate_data_key("transit-kek", form, bits=bits)["data"]
@@ -296,15 +380,16 @@ class Hvac(TransitCase):
 
     def test_unsupported_input_is_refused_by_name_before_any_request(self) -> None:
         text = b64(b"a secret")
+        info = SHA256_INFO + bytes(32)
+        unhashed = {"prehashed": True, "signature_algorithm": "pkcs1v15"}
         for path, body, named in [
-            ("encrypt/transit-kek", {"batch_input": [{"plaintext": text}]}, "`batch_input`"),
+            ("encrypt/transit-kek", {"batch_input": [{"plaintext": text}, text]}, "`batch_input`"),
             ("encrypt/transit-kek", {"plaintext": text, "convergent_encryption": True}, "`convergent_encryption`"),
             ("encrypt/transit-kek", {"plaintext": text, "nonce": text}, "`nonce`"),
-            ("encrypt/transit-kek", {"plaintext": text, "associated_data": text}, "`associated_data`"),
+            ("encrypt/transit-kek", {"batch_input": [{"plaintext": text}], "context": text}, "`context`"),
             ("encrypt/transit-kek", {"plaintext": text, "key_version": -1}, "`key_version`"),
             ("encrypt/transit-kek", {"plaintext": text + "!"}, "`plaintext` must be Base64"),
-            ("encrypt/transit-kek", {"plaintext": b64(bytes(4097))}, "1 to 4096 bytes"),
-            ("encrypt/transit-kek", {"plaintext": ""}, "1 to 4096 bytes"),
+            ("encrypt/transit-kek", {"plaintext": b64(bytes(4097))}, "at most 4096 bytes"),
             ("encrypt/transit-kek", text, "JSON object"),
             ("decrypt/transit-kek", {"ciphertext": f"vault:v1:{b64(bytes(40))}"}, "Only Vault can decrypt"),
             ("datakey/plaintext/transit-kek", {"bits": 100}, "`bits`"),
@@ -313,7 +398,9 @@ class Hvac(TransitCase):
             ("sign/transit-p256", {"input": text, "prehashed": "true"}, "32 bytes"),
             ("sign/transit-p256", {"input": text, "key_version": "2"}, "`key_version`"),
             ("sign/transit-p256/sha1", {"input": text}, "`hash_algorithm`"),
-            ("sign/transit-p256/sha2-512", {"input": text, "hash_algorithm": "sha2-256"}, "`hash_algorithm`"),
+            ("sign/transit-p256/none", unhashed | {"input": b64(info)}, "`hash_algorithm`"),
+            ("sign/transit-pkcs1/none", unhashed | {"input": b64(info + bytes(16))}, "DigestInfo"),
+            ("sign/transit-pkcs1/none", unhashed | {"input": b64(b"0" + info)}, "DigestInfo"),
             ("verify/transit-p256", {"input": text, "signature": text}, "`signature`"),
         ]:
             with self.subTest(path=path, named=named):
@@ -321,6 +408,70 @@ class Hvac(TransitCase):
                 self.assertEqual((reply.status, reply.json.get("request_id")), (400, None))
                 self.assertIn(named, reply.json["errors"][0])
                 self.assertNotIn(text.encode(), reply.body)
+
+
+class Versions(TransitCase):
+    def test_callers_keep_the_name_and_old_signatures_verify(self) -> None:
+        self.cluster.tally(f"key create transit-old {KEYS['transit-p256-2']}")
+        agent = self.enterContext(self.new_agent("[keys.transit-old]\ntools = true\n"))
+        start = agent.config.read_text()
+        transit = self.client(agent).secrets.transit
+        sign = partial(transit.sign_data, "transit-old", b64(MESSAGE))
+        verify = partial(transit.verify_signed_data, "transit-old", b64(MESSAGE))
+        old = sign()["data"]["signature"]
+        rotated = start + signing_versions({1: "transit-old", 2: "transit-p256-2"})
+        reload(agent, rotated)
+        self.cluster.tally("key retire transit-old --yes")
+        subprocess.check_output([*agent.command, "--check"])
+        new = sign()["data"]["signature"]
+        self.assertRegex(new, "^vault:v2:")
+        self.assertEqual([verify(signature)["data"]["valid"] for signature in (old, new)], [True, True])
+        signed = agent.call("POST", "/v1/keys/transit-old/sign/digest", {"digest": "07" * 32}).json
+        self.assertEqual(signed["public_key"], pin("transit-p256-2"))
+        self.assertEqual(agent.call("GET", f"/v1/requests/{signed['request_id']}").json["key"], "transit-p256-2")
+
+        # A changed pin applies to a cached key. After a success, a batch has no status that makes clients repeat it.
+        reload(agent, rotated.replace(pin("transit-old"), pin("transit-p256")))
+        items = [{"input": b64(MESSAGE), "signature": signature} for signature in (new, old, new)]
+        put = partial(agent.call, "PUT", "/v1/transit/verify/transit-old")
+        reply = put({"batch_input": items})
+        self.assertEqual((reply.status, outcomes(reply.json)), (200, ["ok", "PIN_MISMATCH", "NODES_UNAVAILABLE"]))
+        self.assertEqual(put({"batch_input": items[1:]}).status, 502)
+
+        reload(agent, start + signing_versions({2: "transit-p256-2"}))
+        self.assertTrue(verify(new)["data"]["valid"])
+        self.fails(400, "does not list", verify, old)
+
+    def test_key_set_has_every_version_once(self) -> None:
+        self.cluster.tally(f"key create transit-jwt-2 {KEYS['transit-jwt']}")
+        versions = signing_versions({9: "transit-jwt", 10: "transit-jwt-2"}).replace('-2",', '-2", kid = "new",')
+        settings = f'[jwks.all]\nkeys = ["tokens", "transit-jwt-2"]\n[keys.tokens]\n{versions}'
+        agent = self.enterContext(self.new_agent(settings))
+        _, new = agent.call("GET", "/jwks/all").json["keys"]
+        claims = {"iss": "a", "sub": "b", "aud": "c"}
+        token = agent.call("POST", "/v1/keys/tokens/sign/jwt", {"claims": claims}).json["token"]
+        self.assertEqual(jwt.PyJWS().decode_complete(token, jwt.PyJWK(new))["header"]["kid"], "new")
+        self.assertEqual(new["kid"], "new")
+
+    def test_check_reports_wrong_versions(self) -> None:
+        newest = signing_versions({2: "transit-p256"})
+        for settings, cause in [
+            ('versions.1 = { key = "transit-p256-2" }\n', "public_key"),
+            (f'public_key = "{pin("transit-p256")}"\n', "replace its own"),
+            (signing_versions({0: "transit-p256-2"}), "numbered"),
+            (signing_versions({1: "transit-p256"}), "two versions"),
+            (signing_versions({1: "transit-pss"}), "one scheme"),
+            (signing_versions({1: "transit-threshold"}), "Only signing keys in an HSM"),
+            (signing_versions({1: "transit-p256"}).replace("p256", "p256-2"), "PIN_MISMATCH"),
+        ]:
+            with self.subTest(cause):
+                config = self.agent.folder / "versions.toml"
+                start = f'profile = "{self.cluster.profile}"\nsocket = "{self.agent.socket}2"\n[keys.a]\ntools = true\n'
+                config.write_text(start + newest + settings)
+                command = [*self.agent.command[:-1], config, "--check"]
+                checked = subprocess.run(command, capture_output=True, text=True, check=False)
+                self.assertNotEqual(checked.returncode, 0)
+                self.assertIn(cause, checked.stderr)
 
 
 @cluster.long_run
@@ -378,6 +529,19 @@ class Programs(TransitCase):
         self.forbid(name)
         self.assertRegex(self.shell("cosign", sign, 1).stderr, r"POLICY_DENIED.*no-releases.*Request ID: \w{32}")
         self.assertEqual(len(self.cluster.signatures(name)), 1)
+
+    def test_cosign_verifies_both_versions_after_a_rotation(self) -> None:
+        (self.agent.folder / "app.tar").write_bytes(MESSAGE)
+        script = recipe("sh", "cosign")
+        self.shell("cosign", script.replace("app.bundle", "old.bundle"))
+        table = recipe("toml", "# agent.toml")
+        for key in ("transit-p256", "transit-p256-2"):
+            table = table.replace("3059...", pin(key), 1)
+        reload(self.agent, self.agent.config.read_text().replace("[keys.transit-p256]\ntools = true\n", table))
+        self.shell("cosign", script)
+        verify = recipe("sh", "VAULT_KEY_PREFIX")
+        self.shell("cosign", verify)
+        self.shell("cosign", verify.replace(":v2:", ":v1:").replace("app.bundle", "old.bundle"))
 
     def test_sops_decrypts_a_file_unless_the_kek_is_frozen(self) -> None:
         text, script = "password: correct-horse\n", recipe("sh", "sops")

@@ -33,6 +33,7 @@ pub fn calls() -> Vec<Vec<u8>> {
             r#"{"id":"p-1","asset":"USDC","amount":"12.5","to":"0x70997970C51812dc3A010C7d01b50e0d17dc79C8"}"#,
         ),
         ("transit/sign/k/sha2-256", r#"{"input":"aGVsbG8=","key_version":"0"}"#),
+        ("transit/encrypt/k", r#"{"batch_input":[{"plaintext":"","associated_data":"YQ==","reference":"a"}]}"#),
         ("transit/encrypt/k", r#"{"plaintext":"aGVsbG8=","context":"YQ=="}"#),
     ]
     .map(|(path, body)| format!("/v1/{path}\n{body}").into_bytes())

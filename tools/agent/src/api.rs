@@ -84,6 +84,10 @@ impl<'a> Route<'a> {
     }
 }
 
+pub(crate) fn has_path(path: &str) -> bool {
+    Route::find(path).is_some()
+}
+
 pub(crate) async fn respond(agent: &Agent, request: Request) -> Response {
     let Some(route) = Route::find(&request.path) else {
         let detail = "The agent has no such path. GET /v1/openapi.json lists its calls.";
@@ -175,8 +179,10 @@ fn render(outcome: Outcome) -> Response {
     outcome.map_or_else(Problem::into_response, |result| json(StatusCode::OK, &result))
 }
 
+/// Returns the key's name in the cluster.
 fn served_key(agent: &Agent, name: &str) -> Result<KeyName, Problem> {
-    KeyName::parse(name).ok().filter(|name| agent.config.keys.contains_key(name)).ok_or_else(|| {
+    let name = KeyName::parse(name).ok().filter(|name| agent.config.keys.contains_key(name));
+    name.map(|name| agent.config.current_key(&name).clone()).ok_or_else(|| {
         let detail = "The agent does not serve this key. Add a [keys.NAME] table to its configuration.";
         Problem::new(StatusCode::NOT_FOUND, "NOT_SERVED", detail)
     })

@@ -8,9 +8,10 @@ use ::http::header::{ALLOW, CACHE_CONTROL};
 use ::http::{Method, StatusCode};
 use hyper::body::Bytes;
 use parking_lot::Mutex;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tally_domain::{ExactPublicKey, ExactPurpose, KeyName, jwk};
+use tally_domain::{ExactPurpose, HsmPublicKey, KeyName};
 
 /// The documents of the sets that have been loaded. A key's public part never changes, so no node is asked again.
 #[derive(Default)]
@@ -60,30 +61,39 @@ async fn document(agent: &Agent, name: &str, set: &JwksConfig) -> Result<Bytes, 
     if let Some(document) = loaded {
         return Ok(document);
     }
-    let mut keys = Vec::new();
-    for key_name in &set.keys {
+    let mut keys: Vec<Value> = Vec::new();
+    for key_name in set.keys.iter().flat_map(|name| agent.config.versions(name).into_values()) {
         let key = public_key(agent, key_name).await;
         let key =
             key.map_err(|problem| Problem { detail: format!("key {key_name}: {}", problem.detail), ..problem })?;
-        // A verifier rejects a token whose `kid` matches two keys.
-        if keys.contains(&key) {
-            return Err(Problem::invalid(format!("key {key_name} is listed twice")));
+        let mut jwk = key.jwk();
+        if let (Some(kid), Some(member)) = (agent.config.kid(key_name), jwk.get_mut("kid")) {
+            *member = kid.into();
         }
-        keys.push(key);
+        // A key is published under its own name before it becomes a version.
+        if keys.contains(&jwk) {
+            continue;
+        }
+        // A verifier rejects a token whose `kid` matches two keys.
+        if keys.iter().any(|other| other.get("kid") == jwk.get("kid")) {
+            return Err(Problem::invalid(format!("key {key_name} has another key's `kid`")));
+        }
+        keys.push(jwk);
     }
-    // These are the bytes that `tally key export --format jwks` prints.
-    let document = Bytes::from(format!("{:#}\n", jwk::key_set(&keys)));
+    // Without a chosen `kid`, these are the bytes that `tally key export --format jwks` prints.
+    let document = Bytes::from(format!("{:#}\n", json!({ "keys": keys })));
     agent.jwks.0.lock().insert(name.into(), document.clone());
     Ok(document)
 }
 
-async fn public_key(agent: &Agent, name: &KeyName) -> Result<ExactPublicKey, Problem> {
+async fn public_key(agent: &Agent, name: &KeyName) -> Result<HsmPublicKey, Problem> {
     let details = agent.key(name).await?;
     // Another key may still get its name.
     if details.key.state == "pending" {
         return Err(Problem::invalid("Its creation is not complete."));
     }
     // A client of a raw or message key could sign tokens without passing the rules for `sign_jwt`.
-    let key = details.hsm_public_key().filter(|_| details.exact_purpose == ExactPurpose::Jwt.as_str());
+    let key =
+        details.key.backing.hsm_public_key().cloned().filter(|_| details.exact_purpose == ExactPurpose::Jwt.as_str());
     key.ok_or_else(|| Problem::invalid("A key set lists only keys with the purpose `jwt`."))
 }

@@ -3,17 +3,17 @@
 use crate::keys::child_key;
 use crate::problem::Problem;
 use tally_cli_support::crosscheck;
-use tally_client::{KeyBacking, KeyDetails, KeyInfo, Signed};
+use tally_client::{ExactBacking, ExactKeyDetails, ExactKeyInfo, Signed};
 use tally_domain::{DerivationPath, Intent, KeyName, Scheme, WalletFormat, WrappedKey};
 
 /// The signed bytes of a Taproot input are its digest, followed by the Merkle root of its scripts if it has any.
 const DIGEST_BYTES: usize = 32;
 
 /// Checks that the response has valid signatures over the intent's content, and that `key` has made all of them.
-pub(crate) fn signature(key: &KeyDetails, intent: &Intent, signed: &Signed) -> Result<(), Problem> {
+pub(crate) fn signature(key: &ExactKeyDetails, intent: &Intent, signed: &Signed) -> Result<(), Problem> {
     signer_and_content(&key.key, intent, signed)?;
     // The response does not name an RSA key's padding, so that check accepts both.
-    match key.hsm_public_key().filter(|key| key.scheme().algorithm().padding().is_some()) {
+    match key.key.backing.hsm_public_key().filter(|key| key.scheme().algorithm().padding().is_some()) {
         Some(rsa) if rsa.verify(&signed.signed_bytes, &signed.signature).is_err() => {
             Err(Problem::wrong_answer("the signature does not have the key's padding"))
         }
@@ -21,9 +21,9 @@ pub(crate) fn signature(key: &KeyDetails, intent: &Intent, signed: &Signed) -> R
     }
 }
 
-fn signer_and_content(key: &KeyInfo, intent: &Intent, signed: &Signed) -> Result<(), Problem> {
+fn signer_and_content(key: &ExactKeyInfo, intent: &Intent, signed: &Signed) -> Result<(), Problem> {
     let other_key = || Problem::wrong_answer(format_args!("the signature is not by key {}", intent.key));
-    let is_threshold = matches!(key.backing, KeyBacking::Threshold { .. });
+    let is_threshold = matches!(key.backing, ExactBacking::Threshold { .. });
     if signed.home.is_none() != is_threshold {
         return Err(other_key());
     }
@@ -31,7 +31,9 @@ fn signer_and_content(key: &KeyInfo, intent: &Intent, signed: &Signed) -> Result
     let is_psbt = intent.wallet_format() == Some(WalletFormat::Psbt);
     let is_own = |path: &DerivationPath, public_key: &[u8], signed_bytes: &[u8]| {
         let expected = match (&key.backing, signed_bytes.get(DIGEST_BYTES..)) {
-            (KeyBacking::Threshold { scheme: Scheme::Taproot, xpub: Some(xpub), .. }, Some(merkle_root)) if is_psbt => {
+            (ExactBacking::Threshold { scheme: Scheme::Taproot, xpub: Some(xpub), .. }, Some(merkle_root))
+                if is_psbt =>
+            {
                 crosscheck::taproot_output(xpub, path.steps(), merkle_root).ok()
             }
             // The root was compared with the xpub when the key was fetched.
@@ -112,9 +114,9 @@ mod tests {
 
     #[test]
     fn valid_signature_by_another_key_or_over_other_content_is_refused() {
-        let key = KeyInfo {
+        let key = ExactKeyInfo {
             name: "notes".parse().unwrap(),
-            backing: KeyBacking::Hsm { public_key: public_key(1), home: "node-1".parse().unwrap() },
+            backing: ExactBacking::Hsm { public_key: Some(public_key(1).into()), home: "node-1".parse().unwrap() },
             purpose: Purpose::Message,
             state: "active".into(),
             public_key: public_key(1).to_spki(),

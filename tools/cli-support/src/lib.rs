@@ -13,6 +13,7 @@ pub mod ceremony;
 pub mod clock;
 pub mod crosscheck;
 pub mod disk;
+pub mod ecdsa_der;
 pub mod evm_tx;
 pub mod formatting;
 pub mod input;

@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 
 /// Maximum number of remembered intents; the oldest is forgotten first. Approvers handle a few dozen requests a day,
 /// and an intent with a large message takes 128 KiB.
-const PENDING_MAX: usize = 64;
+pub(super) const PENDING_MAX: usize = 128;
 
 /// How often a held call asks for its request's state. People do not notice a delay of this length.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -44,25 +44,30 @@ impl PendingRequests {
 }
 
 /// Returns the request ID and the signature, which the caller must verify.
-pub(super) async fn sign(agent: &Agent, key: &KeyName, params: RequestParams) -> Result<(RequestId, Vec<u8>), Problem> {
-    let params = match agent.config.keys.get(key).and_then(|key| key.tool_valid_for.as_ref()) {
+pub(super) async fn sign(
+    agent: &Agent,
+    name: &KeyName,
+    params: RequestParams,
+    wait: Duration,
+) -> Result<(RequestId, Vec<u8>), Problem> {
+    let params = match agent.config.keys.get(name).and_then(|key| key.tool_valid_for.as_ref()) {
         Some(validity) => params.valid_for(u64::try_from(validity.0.as_millis()).unwrap_or(u64::MAX)),
         None => params,
     };
     if let Some(earlier) = agent.transit.pending.find(&params) {
-        let result = send_and_hold(agent, &earlier).await;
+        let result = send_and_hold(agent, &earlier, wait).await;
         if !reason(&result).is_some_and(needs_new_request) {
             return finish(&earlier, result);
         }
     }
     let intent = Arc::new(agent.client.sign_intent(params)?);
-    finish(&intent, send_and_hold(agent, &intent).await)
+    finish(&intent, send_and_hold(agent, &intent, wait).await)
 }
 
 /// Every attempt sends the same envelope, including those that the client makes after a transient failure.
-async fn send_and_hold(agent: &Agent, intent: &Arc<SignedIntent>) -> Result<Signed, ClientError> {
+async fn send_and_hold(agent: &Agent, intent: &Arc<SignedIntent>, wait: Duration) -> Result<Signed, ClientError> {
     let id = intent.request_id();
-    let deadline = Instant::now() + agent.config.tool_wait.0;
+    let deadline = Instant::now() + wait;
     let is_pending = |result: &_| reason(result) == Some(Reason::ApprovalsRequired);
     let mut result = agent.client.sign(intent).await;
     if is_pending(&result) {

@@ -1,68 +1,92 @@
 //! Reads a transit call from its method, path and body.
 
+use super::batch::Batch;
+use super::operation::{Kind, Operation};
 use super::params::{Params, invalid};
-use super::sign::{Signature, SigningInput};
-use super::wrap::KekCall;
+use super::sign::SigningOptions;
+use super::status::StatusCall;
+use super::{head, wrap};
+use crate::config::VersionNumber;
 use crate::problem::Problem;
 use ::http::StatusCode;
 use tally_domain::KeyName;
 
 /// A well-formed call. Its key has not been looked up yet.
 pub(super) enum Call {
+    Status(StatusCall, Params),
     LookupToken,
     ListKeys,
     ReadKey(KeyName),
-    Sign(KeyName, SigningInput),
-    Verify(KeyName, SigningInput, Signature),
-    Wrap(KeyName, KekCall),
+    Single(KeyName, Operation),
+    Batch(KeyName, Batch),
 }
 
 impl Call {
     pub(super) fn parse(method: &str, path: &str, query: &str, body: &[u8]) -> Result<Self, Problem> {
-        let segments: Vec<_> = path.trim_matches('/').split('/').collect();
-        let is_list = method == "LIST" || (method == "GET" && query.split('&').any(|pair| pair == "list=true"));
-        match (method, segments.as_slice()) {
-            ("GET", ["v1", "auth", "token", "lookup-self"]) => Ok(Self::LookupToken),
-            (_, ["v1", "transit", "keys"]) if is_list => Ok(Self::ListKeys),
-            ("GET", ["v1", "transit", "keys", name]) => Ok(Self::ReadKey(key_name(name)?)),
-            (_, ["v1", "transit", "keys", ..]) => {
-                let detail = "The agent only lists and reads keys. Manage them with `tally key` and `tally wrap`.";
-                Err(Problem::new(StatusCode::METHOD_NOT_ALLOWED, "WRONG_METHOD", detail))
-            }
-            // Vault's Go client uses PUT, and hvac uses POST.
-            ("PUT" | "POST", ["v1", "transit", rest @ ..]) => Self::parse_operation(rest, Params::parse(body)?),
-            _ => Err(unknown_path()),
+        let mut query = head::query(query);
+        if let Some(call) = StatusCall::at(path) {
+            let is_read = matches!(method, "GET" | "HEAD");
+            return if is_read { Ok(Self::Status(call, query)) } else { Err(wrong_method("Use GET.")) };
         }
+        let method = if method == "GET" && query.flag("list")? { "LIST" } else { method };
+        let segments: Vec<_> = path.split('/').filter(|segment| !segment.is_empty()).collect();
+        let call = match (method, segments.as_slice()) {
+            ("GET" | "PUT" | "POST", ["v1", "auth", "token", "lookup-self"]) => Self::LookupToken,
+            ("LIST", ["v1", "transit", "keys"]) => Self::ListKeys,
+            ("GET", ["v1", "transit", "keys", name]) => Self::ReadKey(key_name(name)?),
+            (_, ["v1", "transit", "keys", ..]) => {
+                return Err(wrong_method(
+                    "The agent only lists and reads keys. Manage them with `tally key` and `tally wrap`. To rotate a \
+                     signing key, add a new key to its `versions` in the agent's configuration.",
+                ));
+            }
+            (_, ["v1", "transit", rest @ ..]) => Self::parse_operation(method, rest, Params::parse(body)?)?,
+            _ => return Err(unknown_path()),
+        };
+        query.finish().map_err(|problem| Problem::invalid(format!("In the query string: {}", problem.detail)))?;
+        Ok(call)
     }
 
-    fn parse_operation(segments: &[&str], mut params: Params) -> Result<Self, Problem> {
-        let call = match *segments {
+    fn parse_operation(method: &str, segments: &[&str], mut params: Params) -> Result<Self, Problem> {
+        let (name, kind) = match *segments {
             ["sign", name, ref hash @ ..] if hash.len() <= 1 => {
-                if params.number("key_version")?.is_some_and(|version| version > 1) {
-                    return Err(invalid("key_version", "0 or 1, because a signing key has one version"));
-                }
-                Self::Sign(key_name(name)?, SigningInput::parse(hash.first().copied(), &mut params)?)
+                let options = SigningOptions::parse(hash.first().copied(), &mut params)?;
+                (name, Kind::Sign(options, params.key_version()?.map(VersionNumber)))
             }
             ["verify", name, ref hash @ ..] if hash.len() <= 1 => {
-                // hvac repeats the key's name in the body.
-                if params.text("name")?.is_some_and(|repeated| repeated != name) {
-                    return Err(invalid("name", "the name of the key in the path"));
-                }
-                let input = SigningInput::parse(hash.first().copied(), &mut params)?;
-                let signature = Signature::parse(&input, &mut params)?;
-                Self::Verify(key_name(name)?, input, signature)
+                (name, Kind::Verify(SigningOptions::parse(hash.first().copied(), &mut params)?))
             }
-            ["encrypt", name] => Self::Wrap(key_name(name)?, KekCall::encrypt(&mut params)?),
-            ["decrypt", name] => Self::Wrap(key_name(name)?, KekCall::decrypt(&mut params)?),
-            ["rewrap", name] => Self::Wrap(key_name(name)?, KekCall::rewrap(&mut params)?),
+            ["encrypt", name] => {
+                params.allow_default("type", wrap::KEY_TYPE)?;
+                (name, Kind::Encrypt)
+            }
+            ["decrypt", name] => (name, Kind::Decrypt),
+            ["rewrap", name] => (name, Kind::Rewrap),
             ["datakey", form @ ("plaintext" | "wrapped"), name] => {
-                Self::Wrap(key_name(name)?, KekCall::data_key(form == "plaintext", &mut params)?)
+                (name, Kind::DataKey { plaintext: form == "plaintext" })
             }
             _ => return Err(unknown_path()),
         };
-        params.finish()?;
-        Ok(call)
+        // Vault's Go client uses PUT, and hvac uses POST.
+        if !matches!(method, "PUT" | "POST") {
+            return Err(wrong_method("Use PUT or POST."));
+        }
+        // hvac and node-vault repeat the key's name in the body.
+        if params.text("name")?.is_some_and(|repeated| repeated != name) {
+            return Err(invalid("name", "the name of the key in the path"));
+        }
+        // node-vault also sends its own settings.
+        params.ignore(&["requestOptions"]);
+        if let Some(items) = params.objects("batch_input")? {
+            return Ok(Self::Batch(key_name(name)?, Batch::parse(kind, items, params)?));
+        }
+        params.ignore(&["reference", "partial_failure_response_code"]);
+        Ok(Self::Single(key_name(name)?, Operation::parse(kind, params)?))
     }
+}
+
+fn wrong_method(detail: &str) -> Problem {
+    Problem::new(StatusCode::METHOD_NOT_ALLOWED, "WRONG_METHOD", detail)
 }
 
 fn key_name(text: &str) -> Result<KeyName, Problem> {

@@ -3,29 +3,43 @@
 use super::params::{Params, invalid, missing, split_version};
 use super::{Reply, approval, keys};
 use crate::Agent;
+use crate::config::VersionNumber;
 use crate::problem::Problem;
 use base64::engine::GeneralPurpose;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
-use p256::ecdsa::Signature as EcdsaSignature;
 use serde_json::json;
 use sha2::{Digest as _, Sha256, Sha384, Sha512};
+use std::time::Duration;
+use tally_cli_support::ecdsa_der;
 use tally_client::RequestParams;
-use tally_domain::algorithm::{Algorithm, Curve, Padding};
-use tally_domain::{ExactPublicKey, KeyName};
+use tally_domain::algorithm::{Algorithm, Padding};
+use tally_domain::{ExactHsmScheme, KeyName, digest_info};
 
-/// ECDSA uses only as many leading bytes of a digest as the curve's order has.
-const P256_DIGEST_BYTES: usize = 32;
+/// The parameters of `sign` and `verify` that apply to all items of a batch.
+#[derive(Clone, Copy)]
+pub(super) struct SigningOptions {
+    form: InputForm,
+    padding: Option<Padding>,
+    /// Whether `salt_length` permits the salt of the HSM's PSS signatures, which is as long as a SHA-256 digest.
+    permits_own_salt: bool,
+    encoding: Encoding,
+}
 
-/// The values of `salt_length` that the HSM's PSS signatures satisfy. Their salt is as long as a SHA-256 digest.
-const SALT_LENGTHS: [&str; 3] = ["auto", "hash", "32"];
+type Hash = fn(&[u8]) -> Vec<u8>;
 
-/// The parameters that `sign` and `verify` share.
+#[derive(Clone, Copy)]
+enum InputForm {
+    Message(Hash),
+    Digest(Hash),
+    /// The hash `none`.
+    DigestInfo,
+}
+
 pub(super) struct SigningInput {
+    options: SigningOptions,
     digest: Vec<u8>,
     /// `None` if the caller sent only the digest.
     message: Option<Vec<u8>>,
-    padding: Option<Padding>,
-    encoding: Encoding,
 }
 
 /// Vault's `marshaling_algorithm`.
@@ -37,8 +51,11 @@ enum Encoding {
     Jws,
 }
 
-/// The signature of a `verify` call, without its prefix and Base64.
-pub(super) struct Signature(Vec<u8>);
+/// The signature of a `verify` call.
+pub(super) struct Signature {
+    version: VersionNumber,
+    bytes: Vec<u8>,
+}
 
 /// Vault's `signature_algorithm`.
 pub(super) fn padding_name(padding: Padding) -> &'static str {
@@ -57,24 +74,24 @@ impl Encoding {
     }
 }
 
-impl SigningInput {
+impl InputForm {
+    fn parse(hash_name: Option<&str>, is_prehashed: bool, padding: Option<Padding>) -> Result<Self, Problem> {
+        let hash: Hash = match hash_name {
+            None | Some("sha2-256") => |input| Sha256::digest(input).to_vec(),
+            Some("sha2-384") => |input| Sha384::digest(input).to_vec(),
+            Some("sha2-512") => |input| Sha512::digest(input).to_vec(),
+            Some("none") if is_prehashed && padding == Some(Padding::Pkcs1) => return Ok(Self::DigestInfo),
+            Some(_) => {
+                let wanted = "sha2-256, sha2-384 or sha2-512, or none with `prehashed` and the padding pkcs1v15";
+                return Err(invalid("hash_algorithm", wanted));
+            }
+        };
+        Ok(if is_prehashed { Self::Digest(hash) } else { Self::Message(hash) })
+    }
+}
+
+impl SigningOptions {
     pub(super) fn parse(hash_in_path: Option<&str>, params: &mut Params) -> Result<Self, Problem> {
-        let hash_in_body = params.text("hash_algorithm")?;
-        if hash_in_path.zip(hash_in_body.as_deref()).is_some_and(|(path, body)| path != body) {
-            return Err(invalid("hash_algorithm", "the same as the hash in the path"));
-        }
-        let input = params.required_bytes("input")?;
-        let digest = match hash_in_path.or(hash_in_body.as_deref()) {
-            None | Some("sha2-256") => Sha256::digest(&input).to_vec(),
-            Some("sha2-384") => Sha384::digest(&input).to_vec(),
-            Some("sha2-512") => Sha512::digest(&input).to_vec(),
-            Some(_) => return Err(invalid("hash_algorithm", "sha2-256, sha2-384 or sha2-512")),
-        };
-        let (digest, message) = match params.flag("prehashed")? {
-            false => (digest, Some(input)),
-            true if input.len() == digest.len() => (input, None),
-            true => return Err(invalid("input", &format!("a digest of {} bytes for this hash", digest.len()))),
-        };
         let padding = match params.text("signature_algorithm")?.as_deref() {
             None => None,
             Some("pss") => Some(Padding::Pss),
@@ -86,76 +103,124 @@ impl SigningInput {
             Some("jws") => Encoding::Jws,
             Some(_) => return Err(invalid("marshaling_algorithm", "asn1 or jws")),
         };
-        if params.scalar("salt_length").is_some_and(|length| !SALT_LENGTHS.contains(&length.as_str())) {
-            return Err(invalid("salt_length", "auto, hash or 32"));
-        }
-        Ok(Self { digest, message, padding, encoding })
+        let permits_own_salt = match params.scalar("salt_length").map(|text| text.to_ascii_lowercase()).as_deref() {
+            // Go writes auto as 0, and hash as -1.
+            None | Some("auto" | "0" | "hash" | "-1" | "32") => true,
+            Some(other) if other.parse::<u32>().is_ok() => false,
+            Some(_) => return Err(invalid("salt_length", "auto, hash or a number of bytes")),
+        };
+        // The former name of `hash_algorithm`.
+        params.allow_default("algorithm", "sha2-256")?;
+        let hash_in_body = params.text("hash_algorithm")?;
+        let form = InputForm::parse(hash_in_path.or(hash_in_body.as_deref()), params.flag("prehashed")?, padding)?;
+        Ok(Self { form, padding, permits_own_salt, encoding })
+    }
+}
+
+impl SigningInput {
+    pub(super) fn parse(options: SigningOptions, params: &mut Params) -> Result<Self, Problem> {
+        let input = params.required_bytes("input")?;
+        let digest = match options.form {
+            InputForm::Message(hash) => return Ok(Self { options, digest: hash(&input), message: Some(input) }),
+            InputForm::Digest(hash) => match hash(&[]).len() {
+                bytes if bytes == input.len() => input,
+                bytes => return Err(invalid("input", &format!("a digest of {bytes} bytes for this hash"))),
+            },
+            InputForm::DigestInfo => digest_in(&input)?.to_vec(),
+        };
+        Ok(Self { options, digest, message: None })
     }
 
-    /// Returns the bytes that the key signs. `padding` is ignored for P-256: cosign names one for every key.
-    fn digest_for(&self, key: &ExactPublicKey, padding: Option<Padding>) -> Result<&[u8], Problem> {
-        let own = match key.scheme().algorithm() {
-            Algorithm::Rsa(_, own) => own,
-            Algorithm::Ecdsa(Curve::P256 | Curve::Secp256k1) | Algorithm::Ed25519 => {
-                return Ok(self.digest.get(..P256_DIGEST_BYTES).unwrap_or_default());
+    /// Returns the bytes that the key signs. Only RSA keys heed `padding`: cosign names one for every key.
+    fn bytes_for(&self, scheme: ExactHsmScheme, padding: Option<Padding>) -> Result<&[u8], Problem> {
+        match scheme.algorithm() {
+            // In Vault, this hash belongs to Ed25519ph.
+            Algorithm::Ed25519 if self.digest.len() == Sha512::output_size() => {
+                Err(invalid("hash_algorithm", "omitted for Ed25519"))
             }
-        };
-        if padding.is_some_and(|asked| asked != own) {
-            return Err(Problem::invalid(format!(
+            Algorithm::Ed25519 => self.message.as_deref().ok_or_else(|| invalid("prehashed", "false for Ed25519")),
+            Algorithm::Ecdsa(_) if matches!(self.options.form, InputForm::DigestInfo) => {
+                Err(invalid("hash_algorithm", "sha2-256, sha2-384 or sha2-512 for ECDSA"))
+            }
+            // ECDSA uses only as many leading bytes of a digest as the curve's order has.
+            Algorithm::Ecdsa(curve) => Ok(self.digest.get(..curve.bytes()).unwrap_or(&self.digest)),
+            Algorithm::Rsa(size, own) if padding.is_some_and(|asked| asked != own) => Err(Problem::invalid(format!(
                 "This key signs only with the padding {0}. Set `signature_algorithm` to {0}, or use another key: the \
-                 scheme rsa-3072 has pss, and rsa-3072-pkcs1 has pkcs1v15.",
-                padding_name(own)
-            )));
+                 scheme rsa-{1} has pss, and rsa-{1}-pkcs1 has pkcs1v15.",
+                padding_name(own),
+                size.bits()
+            ))),
+            Algorithm::Rsa(_, Padding::Pss) if !scheme.signs_digest_of(self.digest.len()) => {
+                Err(invalid("hash_algorithm", "sha2-256 for the padding pss"))
+            }
+            Algorithm::Rsa(_, Padding::Pss) if !self.options.permits_own_salt => {
+                Err(invalid("salt_length", "auto, hash or 32"))
+            }
+            Algorithm::Rsa(..) => Ok(&self.digest),
         }
-        if !key.scheme().signs_digest_of(self.digest.len()) {
-            return Err(invalid("hash_algorithm", "sha2-256 for the padding pss"));
-        }
-        Ok(&self.digest)
     }
+}
+
+/// Returns the digest from which the home node builds exactly this DigestInfo. A key never pads any other bytes.
+fn digest_in(info: &[u8]) -> Result<&[u8], Problem> {
+    let lengths = [Sha256::output_size(), Sha384::output_size(), Sha512::output_size()];
+    let mut endings = lengths.into_iter().filter_map(|bytes| info.rchunks_exact(bytes).next());
+    let digest = endings.find(|digest| digest_info(digest).as_deref() == Some(info));
+    digest.ok_or_else(|| invalid("input", "a DigestInfo of SHA-256, SHA-384 or SHA-512 for the hash none"))
 }
 
 impl Signature {
-    pub(super) fn parse(input: &SigningInput, params: &mut Params) -> Result<Self, Problem> {
+    pub(super) fn parse(options: SigningOptions, params: &mut Params) -> Result<Self, Problem> {
         let text = params.text("signature")?.ok_or_else(|| missing("signature"))?;
-        let encoded = split_version(&text).filter(|(version, _)| *version == 1);
-        let bytes = encoded.and_then(|(_, encoded)| input.encoding.base64().decode(encoded).ok());
-        bytes.map(Self).ok_or_else(|| invalid("signature", "`vault:v1:` and Base64, or Base64url for the encoding jws"))
+        let signature = split_version(&text).and_then(|(version, encoded)| {
+            Some(Self { version: VersionNumber(version), bytes: options.encoding.base64().decode(encoded).ok()? })
+        });
+        signature.ok_or_else(|| invalid("signature", "`vault:vN:` and Base64, or Base64url for the encoding jws"))
     }
 }
 
-pub(super) async fn sign(agent: &Agent, name: &KeyName, input: &SigningInput) -> Result<Reply, Problem> {
-    let keys::SigningKey { public_key, signs_digests } = keys::signing_key(agent, name).await?;
+pub(super) async fn sign(
+    agent: &Agent,
+    name: &KeyName,
+    version: Option<VersionNumber>,
+    input: &SigningInput,
+    wait: Duration,
+) -> Result<Reply, Problem> {
+    let key = keys::signing_key(agent, name, version).await?;
+    let scheme = key.public_key.scheme();
     // A caller that names no padding expects Vault's default.
-    let digest = input.digest_for(&public_key, input.padding.or(Some(Padding::Pss)))?;
+    let to_sign = input.bytes_for(scheme, input.options.padding.or(Some(Padding::Pss)))?;
     let params = match &input.message {
-        _ if signs_digests => RequestParams::sign_digest(name.clone(), digest),
-        Some(message) if input.digest.len() == Sha256::output_size() => {
-            RequestParams::sign_message(name.clone(), message.clone())
+        _ if key.signs_digests => RequestParams::sign_digest(key.name_in_cluster, to_sign),
+        Some(message) if message.is_empty() => {
+            return Err(invalid("input", "at least one byte long for a key with the purpose message"));
+        }
+        Some(message) if scheme.signing_input(message) == to_sign => {
+            RequestParams::sign_message(key.name_in_cluster, message.clone())
         }
         _ => {
             return Err(Problem::invalid(format!(
-                "{name} has the purpose message, so it signs only whole messages, with sha2-256. A tool that sets \
-                 `prehashed` or uses another hash needs a key with the purpose raw."
+                "{name} has the purpose message, so it signs only whole messages, with sha2-{}. A tool that sets \
+                 `prehashed` or uses another hash needs a key with the purpose raw.",
+                scheme.signing_input(&[]).len() * 8
             )));
         }
     };
-    let (request_id, signature) = approval::sign(agent, name, params).await?;
-    let encoded = public_key.verify(digest, &signature).ok().and_then(|()| encode(&public_key, input, &signature));
+    let (request_id, signature) = approval::sign(agent, name, params, wait).await?;
+    let verified = key.public_key.verify(to_sign, &signature).ok();
+    let encoded = verified.and_then(|()| encode(scheme, input.options.encoding, signature));
     let encoded = encoded.ok_or_else(|| Problem::wrong_answer("the signature is invalid").for_request(request_id))?;
-    let data = json!({ "signature": format!("vault:v1:{encoded}"), "key_version": 1 });
+    let VersionNumber(version) = key.version;
+    let data = json!({ "signature": format!("vault:v{version}:{encoded}"), "key_version": version });
     Ok(Reply { request_id: Some(request_id), data })
 }
 
-fn encode(key: &ExactPublicKey, input: &SigningInput, signature: &[u8]) -> Option<String> {
-    let base64 = input.encoding.base64();
-    Some(match (key.scheme().algorithm(), input.encoding) {
-        (Algorithm::Ecdsa(Curve::P256), Encoding::Asn1) => {
-            base64.encode(EcdsaSignature::from_slice(signature).ok()?.to_der().as_bytes())
-        }
-        (_, Encoding::Jws) | (Algorithm::Ecdsa(Curve::Secp256k1) | Algorithm::Ed25519 | Algorithm::Rsa(..), _) => {
-            base64.encode(signature)
-        }
-    })
+fn encode(scheme: ExactHsmScheme, encoding: Encoding, signature: Vec<u8>) -> Option<String> {
+    let bytes = match (scheme.algorithm(), encoding) {
+        (Algorithm::Ecdsa(_), Encoding::Asn1) => ecdsa_der::encode(&signature)?,
+        _ => signature,
+    };
+    Some(encoding.base64().encode(bytes))
 }
 
 /// Verifies with the public key alone. The call is not a request, so no rule or freeze applies to it.
@@ -163,18 +228,16 @@ pub(super) async fn verify(
     agent: &Agent,
     name: &KeyName,
     input: &SigningInput,
-    Signature(signature): &Signature,
+    signature: &Signature,
 ) -> Result<bool, Problem> {
-    let key = keys::signing_key(agent, name).await?.public_key;
+    let key = keys::signing_key(agent, name, Some(signature.version)).await?.public_key;
     // No default applies here: cosign signs with pkcs1v15, and names no padding when it verifies.
-    let digest = input.digest_for(&key, input.padding)?;
-    let ecdsa = match (key.scheme().algorithm(), input.encoding) {
-        (Algorithm::Ecdsa(Curve::P256), Encoding::Asn1) => EcdsaSignature::from_der(signature),
-        (Algorithm::Ecdsa(Curve::P256), Encoding::Jws) => EcdsaSignature::from_slice(signature),
-        (Algorithm::Ecdsa(Curve::Secp256k1) | Algorithm::Ed25519 | Algorithm::Rsa(..), _) => {
-            return Ok(key.verify(digest, signature).is_ok());
-        }
+    let signed = input.bytes_for(key.scheme(), input.options.padding)?;
+    let decoded = match (key.scheme().algorithm(), input.options.encoding) {
+        (Algorithm::Ecdsa(curve), Encoding::Asn1) => ecdsa_der::decode(curve, &signature.bytes),
+        _ => Some(signature.bytes.clone()),
     };
-    // Like Vault and other verifiers of P-256, accept both values of s.
-    Ok(ecdsa.is_ok_and(|ecdsa| key.verify(digest, &ecdsa.normalize_s().to_bytes()).is_ok()))
+    // Like Vault and other verifiers of ECDSA, accept both values of s.
+    let normalized = decoded.and_then(|bytes| key.scheme().normalize(&bytes).ok());
+    Ok(normalized.is_some_and(|bytes| key.verify(signed, &bytes).is_ok()))
 }
