@@ -34,6 +34,13 @@ fn standard_tools_use_the_agent_and_the_module_of_the_debian_package() {
     });
 }
 
+#[test]
+fn vault_and_the_agent_give_vaults_clients_the_same_answers() {
+    run_script("vault_comparison.py", |python| {
+        python.env("VAULT", stock::vault()).env("VAULT_CLIENTS", stock::vault_clients())
+    });
+}
+
 mod every_sdk {
     use crate::harness::stock;
     use std::path::PathBuf;

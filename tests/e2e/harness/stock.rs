@@ -142,6 +142,21 @@ pub fn staticcheck() -> PathBuf {
     environment("staticcheck", &["tests/go/install-staticcheck".into()], install).join("prefix/bin/staticcheck")
 }
 
+/// HashiCorp's Vault: from conda-forge if the machine has micromamba, otherwise from the PATH.
+pub fn vault() -> PathBuf {
+    let script = root().join("clients/test/vault/install");
+    let install = |dir: &Path| run_ok(Command::new(&script).arg(dir.join("prefix")));
+    environment("vault", std::slice::from_ref(&script), install).join("prefix/bin/vault")
+}
+
+/// A directory with `client.mjs`, which uses node-vault, and `go-client`, which uses Vault's Go client.
+pub fn vault_clients() -> PathBuf {
+    let sources = ["package.json", "package-lock.json", "client.mjs", "go.mod", "go.sum", "main.go"];
+    npm("vault_clients", &root().join("clients/test/vault"), &sources, |dir| {
+        run_ok(with_go("go", dir).args(["build", "-o", "go-client", "."]));
+    })
+}
+
 /// A command that runs with the tests' Go and its caches, in a folder of the checkout.
 pub fn with_go(program: impl AsRef<OsStr>, folder: impl AsRef<Path>) -> Command {
     let mut command = go_script("run");

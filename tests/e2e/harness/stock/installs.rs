@@ -12,6 +12,6 @@ macro_rules! installs {
 installs! {
     python web3py wallets tronpy events for_packages kubernetes moto processors schemathesis
     tronweb sign_js ethers console typescript_sdk batch_contracts
-    go_tools go_sdk staticcheck
+    go_tools go_sdk staticcheck vault vault_clients
     sdk_packages
 }
