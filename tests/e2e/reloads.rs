@@ -1,5 +1,7 @@
 //! Reloading TLS certificates while the node runs.
 
+mod sdk;
+
 use crate::harness::certs::{Authority, IssuedCert};
 use crate::harness::cluster::{CLUSTER, Cluster, TENANT, bundle_toml};
 use crate::harness::raw;

@@ -96,7 +96,7 @@ impl Client {
         let sent: Vec<usize> = unanswered.iter().copied().filter(is_inline).collect();
         let signed = sent.iter().filter_map(|position| intents.get(*position));
         let requests: Vec<_> = signed.map(|i| v1::BatchSignRequest { intent: Some(i.to_wire()) }).collect();
-        let mut service = SigningServiceClient::new(link.channel.clone()).max_decoding_message_size(SUMMARY_MAX_BYTES);
+        let mut service = SigningServiceClient::new(link.channel()).max_decoding_message_size(SUMMARY_MAX_BYTES);
         let opened =
             self.await_response(link, ProbeTimeouts::DEFAULT, service.batch_sign(tokio_stream::iter(requests))).await?;
         let mut responses = opened.map_err(to_error)?.into_inner();

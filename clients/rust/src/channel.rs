@@ -2,10 +2,11 @@
 
 use crate::dial::Dialer;
 use crate::error::ClientError;
-use crate::profile::{Profile, ProfileError};
+use crate::profile::{ProfileError, TlsFiles};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
+use tokio::sync::watch;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::transport::channel::ResponseFuture;
@@ -23,7 +24,8 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 pub(crate) struct Link {
     pub(crate) endpoint: Arc<str>,
-    pub(crate) channel: Channel,
+    /// Shared by all clones, so that new certificates reach them.
+    channel: watch::Sender<Channel>,
     /// When the last liveness probe ended. The lock is held during a probe, so that concurrent calls share one.
     pub(crate) last_probe: Arc<tokio::sync::Mutex<Option<tokio::time::Instant>>>,
 }
@@ -66,9 +68,25 @@ impl Service<http::Request<Body>> for TimedChannel {
 }
 
 impl Link {
+    /// The connection with the current certificates.
+    pub(crate) fn channel(&self) -> Channel {
+        self.channel.borrow().clone()
+    }
+
+    pub(crate) fn replace_channel(&self, channel: Channel) {
+        self.channel.send_replace(channel);
+    }
+
+    /// Returns a function that says whether the certificates have been replaced since this call. A node ends a stream
+    /// when the certificate that opened it expires.
+    pub(crate) fn watch_replacement(&self) -> impl Fn() -> bool + use<> {
+        let channel = self.channel.subscribe();
+        move || channel.has_changed().unwrap_or(false)
+    }
+
     /// The connection for a call with this time limit.
     pub(crate) fn timed(&self, max: Duration) -> TimedChannel {
-        TimedChannel { channel: self.channel.clone(), max, can_fail_over: false }
+        TimedChannel { channel: self.channel(), max, can_fail_over: false }
     }
 
     pub(crate) fn deadline_error(&self) -> ClientError {
@@ -80,14 +98,15 @@ impl Link {
     }
 }
 
-/// One link for each endpoint of the profile, in its order. Nothing is connected yet.
-pub(crate) fn links(profile: &Profile) -> Result<Vec<Link>, ClientError> {
+/// One link for each endpoint, in order. Nothing is connected yet. Each link has its own cache of TLS sessions, so it
+/// never resumes one that an earlier certificate has opened.
+pub(crate) fn links(endpoints: &[String], files: &TlsFiles) -> Result<Vec<Link>, ClientError> {
     if tokio::runtime::Handle::try_current().is_err() {
         return Err(ClientError::NoRuntime);
     }
     let tls = ClientTlsConfig::new()
-        .ca_certificate(Certificate::from_pem(&profile.ca))
-        .identity(Identity::from_pem(&profile.cert, profile.key.expose()));
+        .ca_certificate(Certificate::from_pem(&files.ca))
+        .identity(Identity::from_pem(&files.cert, files.key.expose()));
     let link = |url: &String| {
         let channel = Endpoint::from_shared(url.clone())?
             .tls_config(tls.clone())?
@@ -95,9 +114,9 @@ pub(crate) fn links(profile: &Profile) -> Result<Vec<Link>, ClientError> {
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
             .connect_with_connector_lazy(Dialer::new());
-        Ok(Link { endpoint: url.as_str().into(), channel, last_probe: Arc::default() })
+        Ok(Link { endpoint: url.as_str().into(), channel: watch::Sender::new(channel), last_probe: Arc::default() })
     };
-    let links: Result<Vec<_>, tonic::transport::Error> = profile.endpoints.iter().map(link).collect();
+    let links: Result<Vec<_>, tonic::transport::Error> = endpoints.iter().map(link).collect();
     links.map_err(|e| {
         let what = std::error::Error::source(&e).map_or_else(|| e.to_string(), ToString::to_string);
         ProfileError::Tls { what }.into()

@@ -1,5 +1,6 @@
 //! A node's events, for auditors.
 
+use crate::channel::Link;
 use crate::client::Client;
 use crate::error::ClientError;
 use std::ops::ControlFlow;
@@ -35,19 +36,35 @@ pub struct EventPage {
 
 impl Client {
     /// Passes the first endpoint's events to `on_page`, until `on_page` breaks or the query completes. There is only
-    /// one attempt, because cursors are specific to a node.
+    /// one attempt, because cursors are specific to a node. However, a stream that outlives a
+    /// [replaced certificate](Client::reload_certificates) is opened again at its last cursor.
     ///
     /// # Errors
     /// [`ClientError`].
     pub async fn read_events(
         &self,
-        query: EventQuery,
+        mut query: EventQuery,
         mut on_page: impl FnMut(EventPage) -> ControlFlow<()>,
     ) -> Result<(), ClientError> {
         let Some(link) = self.first_link() else { return Ok(()) };
+        loop {
+            let is_replaced = link.watch_replacement();
+            let outcome = Self::stream_events(link, &mut query, &mut on_page).await;
+            if outcome.is_ok() || !is_replaced() {
+                return outcome;
+            }
+        }
+    }
+
+    /// Reads one stream, and advances the query's `since` with it.
+    async fn stream_events(
+        link: &Link,
+        query: &mut EventQuery,
+        on_page: &mut impl FnMut(EventPage) -> ControlFlow<()>,
+    ) -> Result<(), ClientError> {
         let to_error = |status: tonic::Status| ClientError::from_status(&link.endpoint, &status);
-        let EventQuery { since, follow, types, tenants } = query;
-        let mut service = AuditServiceClient::new(link.channel.clone());
+        let EventQuery { since, follow, types, tenants } = query.clone();
+        let mut service = AuditServiceClient::new(link.channel());
         // A node that was rolled back to 0.3.0 cannot parse a cursor's hash, so the hash has a field of its own.
         let (since, since_hash) = since.split_once('@').unwrap_or((&since, ""));
         let opening = service.read_events(v1::ReadEventsRequest {
@@ -61,6 +78,7 @@ impl Client {
         let mut pages =
             timeout(OPEN_TIMEOUT, opening).await.map_err(|_| link.deadline_error())?.map_err(to_error)?.into_inner();
         while let Some(v1::ReadEventsResponse { events, cursor }) = pages.message().await.map_err(to_error)? {
+            query.since.clone_from(&cursor);
             if on_page(EventPage { events, cursor }).is_break() {
                 break;
             }

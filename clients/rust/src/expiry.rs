@@ -3,19 +3,44 @@
 
 use crate::error::ClientError;
 use crate::params::now;
-use crate::profile::Profile;
+use crate::profile::TlsFiles;
 use tally_domain::UnixMillis;
-use x509_parser::pem::parse_x509_pem;
+use x509_parser::extensions::GeneralName;
+use x509_parser::pem::Pem;
+
+/// The validity and the identity in a certificate.
+pub(crate) struct Certificate {
+    pub(crate) not_before: UnixMillis,
+    pub(crate) not_after: UnixMillis,
+    pub(crate) uris: Vec<String>,
+}
+
+/// Reads the first certificate of a PEM file.
+pub(crate) fn first_certificate(pem: &[u8]) -> Option<Certificate> {
+    let pem = Pem::iter_from_buffer(pem).map_while(Result::ok).find(|block| block.label == "CERTIFICATE")?;
+    let certificate = pem.parse_x509().ok()?;
+    let moment = |seconds: i64| UnixMillis(u64::try_from(seconds).unwrap_or_default().saturating_mul(1_000));
+    let names = certificate.subject_alternative_name().ok()?;
+    let uris = names.iter().flat_map(|names| &names.value.general_names).filter_map(|name| match name {
+        GeneralName::URI(uri) => Some((*uri).to_owned()),
+        _ => None,
+    });
+    Some(Certificate {
+        not_before: moment(certificate.validity().not_before.timestamp()),
+        not_after: moment(certificate.validity().not_after.timestamp()),
+        uris: uris.collect(),
+    })
+}
 
 /// Names the certificate in the error if no node responded and a certificate is invalid by the local clock. Otherwise
 /// returns the error unchanged.
-pub(crate) fn explain(error: ClientError, profile: &Profile) -> ClientError {
+pub(crate) fn explain(error: ClientError, files: &TlsFiles) -> ClientError {
     let (endpoint, message) = match &error {
         ClientError::Unreachable { endpoint, what } => (endpoint, what.as_str()),
         ClientError::Deadline { endpoint } => (endpoint, ""),
         _ => return error,
     };
-    match client_cert_problem(&profile.cert, now()).or_else(|| node_cert_problem(message, now())) {
+    match client_cert_problem(&files.cert, now()).or_else(|| node_cert_problem(message, now())) {
         Some(what) => ClientError::Unreachable { endpoint: endpoint.clone(), what },
         None => error,
     }
@@ -23,11 +48,7 @@ pub(crate) fn explain(error: ClientError, profile: &Profile) -> ClientError {
 
 /// Describes the problem if the profile's certificate is expired or not yet valid.
 fn client_cert_problem(pem: &[u8], now: UnixMillis) -> Option<String> {
-    let (_, pem) = parse_x509_pem(pem).ok()?;
-    let validity = pem.parse_x509().ok()?.validity().clone();
-    let moment = |seconds: i64| UnixMillis(u64::try_from(seconds).unwrap_or_default().saturating_mul(1_000));
-    let begin = moment(validity.not_before.timestamp());
-    let end = moment(validity.not_after.timestamp());
+    let Certificate { not_before: begin, not_after: end, .. } = first_certificate(pem)?;
     if now < begin {
         return Some(format!(
             "the profile's TLS certificate is not valid before {begin}, and this machine's clock shows {now}: set \

@@ -70,8 +70,7 @@ impl Client {
         for link in self.links_from_home(&intent.intent().key) {
             let opening = async {
                 let request = v1::ExportCardsRequest { intent: Some(intent.to_wire()) };
-                let mut receiver =
-                    ExportServiceClient::new(link.channel.clone()).export_cards(request).await?.into_inner();
+                let mut receiver = ExportServiceClient::new(link.channel()).export_cards(request).await?.into_inner();
                 let opened = receiver.message().await?.ok_or_else(|| Status::unavailable("the stream has ended"))?;
                 Ok::<_, Status>((receiver, opened))
             };

@@ -3,9 +3,8 @@
 //!
 //! A *lane* is one more connection to each node.
 
-use crate::channel::{self, Link};
+use crate::channel::Link;
 use crate::error::ClientError;
-use crate::profile::Profile;
 use parking_lot::Mutex;
 use std::sync::Arc;
 
@@ -24,7 +23,7 @@ pub(crate) struct Lanes(Arc<Mutex<Vec<Lane>>>);
 
 impl Lanes {
     /// Returns the first lane that has room. If there is none and no more may be opened, returns the least used one.
-    pub(crate) fn take(&self, profile: &Profile) -> Result<Lane, ClientError> {
+    pub(crate) fn take(&self, open: impl FnOnce() -> Result<Vec<Link>, ClientError>) -> Result<Lane, ClientError> {
         let mut lanes = self.0.lock();
         let with_room = lanes.iter().find(|lane| Arc::strong_count(lane) <= CALLS_PER_LANE);
         let least_used =
@@ -32,8 +31,13 @@ impl Lanes {
         if let Some(lane) = with_room.or_else(least_used) {
             return Ok(lane.clone());
         }
-        let lane: Lane = channel::links(profile)?.into();
+        let lane: Lane = open()?.into();
         lanes.push(lane.clone());
         Ok(lane)
+    }
+
+    /// Makes later calls open new lanes. The old ones close when their calls have ended.
+    pub(crate) fn clear(&self) {
+        self.0.lock().clear();
     }
 }

@@ -68,7 +68,7 @@ async fn shared_probe(link: &Link) {
     let needed_at = Instant::now();
     let mut last_probe = link.last_probe.lock().await;
     if last_probe.is_none_or(|ended_at| ended_at <= needed_at) {
-        is_alive(link.channel.clone()).await;
+        is_alive(link.channel()).await;
         *last_probe = Some(Instant::now());
     }
 }
@@ -99,7 +99,7 @@ async fn is_alive(channel: Channel) -> bool {
 
 /// Completes when any of these nodes answers a liveness probe.
 async fn any_alive(others: &[Link]) {
-    let mut probes: JoinSet<_> = others.iter().map(|link| is_alive(link.channel.clone())).collect();
+    let mut probes: JoinSet<_> = others.iter().map(|link| is_alive(link.channel())).collect();
     while let Some(response) = probes.join_next().await {
         if response.is_ok_and(|alive| alive) {
             return;

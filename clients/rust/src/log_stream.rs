@@ -27,7 +27,7 @@ impl Client {
     ) -> Result<(), E> {
         let Some(link) = self.first_link().filter(|_| !entries.is_empty()) else { return Ok(()) };
         let status = |s: tonic::Status| ClientError::from_status(&link.endpoint, &s);
-        let mut service = AuditServiceClient::new(link.channel.clone()).max_decoding_message_size(CHUNK_MAX_BYTES);
+        let mut service = AuditServiceClient::new(link.channel()).max_decoding_message_size(CHUNK_MAX_BYTES);
         let mut next = entries.start;
         let opening = service.read_entries(v1::ReadEntriesRequest { from: next, limit: entries.end - next });
         let opened = timeout(chunk_timeout, opening).await.map_err(|_| link.deadline_error())?;

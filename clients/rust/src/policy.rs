@@ -159,7 +159,7 @@ impl Client {
     ) -> Result<ReplayCounts, ClientError> {
         let Some(link) = self.first_link() else { return Ok(ReplayCounts::default()) };
         let status = |s: tonic::Status| ClientError::from_status(&link.endpoint, &s);
-        let mut service = PolicyServiceClient::new(link.channel.clone()).max_decoding_message_size(MESSAGE_MAX_BYTES);
+        let mut service = PolicyServiceClient::new(link.channel()).max_decoding_message_size(MESSAGE_MAX_BYTES);
         let opening = service.replay(v1::ReplayRequest { draft, since_ms: since.0 });
         let opened = timeout(MESSAGE_TIMEOUT, opening).await.map_err(|_| link.deadline_error())?;
         let mut parts = opened.map_err(status)?.into_inner();

@@ -91,7 +91,7 @@ impl Client {
             let first = v1::BatchTokenizeRequest { intent: Some(intent.to_wire()), cards: Vec::new() };
             drop(sender.send(first).await);
             let opening = async {
-                let mut service = TokenServiceClient::new(link.channel.clone());
+                let mut service = TokenServiceClient::new(link.channel());
                 let mut receiver = service.batch_tokenize(ReceiverStream::new(unsent)).await?.into_inner();
                 let opened = receiver.message().await?.ok_or_else(|| Status::unavailable("the stream has ended"))?;
                 Ok::<_, Status>((receiver, opened))
@@ -121,7 +121,7 @@ impl Client {
             let first = v1::BatchRevealRequest { intent: Some(intent.to_wire()), tokens: Vec::new() };
             drop(sender.send(first).await);
             let opening = async {
-                let mut service = TokenServiceClient::new(link.channel.clone());
+                let mut service = TokenServiceClient::new(link.channel());
                 let mut receiver = service.batch_reveal(ReceiverStream::new(unsent)).await?.into_inner();
                 let opened = receiver.message().await?.ok_or_else(|| Status::unavailable("the stream has ended"))?;
                 Ok::<_, Status>((receiver, opened))
