@@ -28,6 +28,7 @@ mod report;
 mod request;
 mod reserves;
 mod risk_provider;
+mod service;
 mod setup;
 mod sign;
 mod token;
@@ -107,6 +108,7 @@ enum Command {
     /// Serve a JSON API, part of Vault's transit API, and JWKS to local programs, until SIGTERM.
     ///
     /// The agent holds one client profile, and turns HTTP calls into signed requests. The PKCS#11 module uses it too.
+    /// SIGHUP reloads its configuration.
     Agent(agent::Agent),
     /// Approve a pending request.
     ///
@@ -139,6 +141,9 @@ enum Command {
     /// Set up a node, or show the status of the nodes.
     #[command(subcommand)]
     Node(node::Node),
+    /// Set up a service, with its client, key, agent and rule.
+    #[command(subcommand)]
+    Service(Box<service::Service>),
     /// Set up a client.
     #[command(subcommand)]
     Client(setup::client::Client),
@@ -211,6 +216,7 @@ async fn run(command: Command, profile: &profile::ProfileArg, out: Printer) -> a
         Command::Audit(audit) => audit.run(profile, out).await,
         Command::Archive(archive) => Ok(archive.run(&profile.client()?).await),
         Command::Node(node) => node.run(profile).await,
+        Command::Service(service) => Box::pin(service.run(profile, out)).await,
         Command::Client(client) => client.run(),
         Command::Cert(cert) => cert.run(),
         Command::Keyfile(keyfile) => keyfile.run(),

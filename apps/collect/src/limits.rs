@@ -68,6 +68,11 @@ impl Attempts {
         Self { max, window_start: now, hasher: RandomState::new(), counters: vec![0; COUNTERS] }
     }
 
+    /// Changes the limit, and keeps the counts.
+    pub fn set_max(&mut self, max: u16) {
+        self.max = max;
+    }
+
     /// Counts a submission, and returns whether it is within the limit.
     pub fn admit(&mut self, visitor: Visitor, now: Instant) -> bool {
         if now.duration_since(self.window_start) >= WINDOW {

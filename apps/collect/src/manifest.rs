@@ -3,13 +3,13 @@
 
 use crate::origin::Origin;
 use crate::site::{Site, integrity};
-use crate::tls;
 use anyhow::{Context as _, ensure};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+use tally_reload::tls;
 use ureq::Agent;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 

@@ -10,6 +10,7 @@ use http::{HeaderMap, StatusCode};
 use std::net::IpAddr;
 use subtle::ConstantTimeEq as _;
 use tally_domain::Digest;
+use tally_reload::Watched;
 
 /// No DNS server decides what these names mean, so a web page cannot rebind them to the agent.
 const LOOPBACK_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "[::1]"];
@@ -32,7 +33,7 @@ pub(crate) enum Access {
 
 pub(crate) struct Guard {
     /// Comparing digests hides the token's length too.
-    token: Option<Digest>,
+    pub(crate) token: Option<Watched<Digest>>,
     hosts: Vec<String>,
 }
 
@@ -78,7 +79,7 @@ impl Guard {
 
     /// Every credential of the call must be right, so that one call cannot test several guesses.
     fn has_token(&self, headers: &HeaderMap) -> bool {
-        let Some(expected) = &self.token else { return false };
+        let Some(expected) = self.token.as_ref().map(Watched::get) else { return false };
         let bearer = headers.get_all(AUTHORIZATION).iter().map(|value| {
             let (scheme, token) = value.as_bytes().split_at_checked("Bearer ".len())?;
             scheme.eq_ignore_ascii_case(b"Bearer ").then(|| token.trim_ascii())

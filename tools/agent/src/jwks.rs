@@ -56,7 +56,7 @@ pub(crate) async fn check(agent: &Agent) -> anyhow::Result<()> {
     outcome
 }
 
-async fn document(agent: &Agent, name: &str, set: &JwksConfig) -> Result<Bytes, Problem> {
+pub(crate) async fn document(agent: &Agent, name: &str, set: &JwksConfig) -> Result<Bytes, Problem> {
     let loaded = agent.jwks.0.lock().get(name).cloned();
     if let Some(document) = loaded {
         return Ok(document);

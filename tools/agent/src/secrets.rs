@@ -5,24 +5,25 @@ use crate::log;
 use anyhow::{Context as _, ensure};
 use rustix::mm::{MlockAllFlags, mlockall};
 use rustix::process::{DumpableBehavior, Resource, Rlimit, getrlimit, set_dumpable_behavior, setrlimit};
-use rustls::ServerConfig;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
-use std::sync::Arc;
 use tally_cli_support::input;
 use tally_cli_support::output::UsageError;
 use tally_domain::Digest;
 use tally_domain::secret::is_systemd_or_kubernetes_secret;
-use tokio_rustls::TlsAcceptor;
+use tally_reload::{Watched, tls};
 use zeroize::Zeroizing;
 
 /// The shortest is 128 bits in Base64, because guesses are not rate limited. The longest fits any header.
 const TOKEN_BYTES: std::ops::RangeInclusive<usize> = 22..=1024;
 
 /// Returns the digest of the access token.
-pub(crate) fn access_token(path: &Path) -> anyhow::Result<Digest> {
+pub(crate) fn access_token(path: &Path) -> anyhow::Result<Watched<Digest>> {
+    let path = path.to_owned();
+    Watched::new(vec![path.clone()], move || read_token(&path))
+}
+
+fn read_token(path: &Path) -> anyhow::Result<Digest> {
     let text = read_private(path)?;
     let token = text.trim();
     ensure!(
@@ -36,17 +37,8 @@ pub(crate) fn access_token(path: &Path) -> anyhow::Result<Digest> {
     Ok(Digest::of(token.as_bytes()))
 }
 
-/// Accepts TLS 1.2 and 1.3.
-pub(crate) fn tls_acceptor(TlsFiles { cert, key }: &TlsFiles) -> anyhow::Result<TlsAcceptor> {
-    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(input::text(cert)?.as_bytes()).collect();
-    let chain = chain.ok().filter(|chain| !chain.is_empty());
-    let chain = chain.with_context(|| format!("{} is not a PEM file of certificates", cert.display()))?;
-    // The parser's own error may quote a line of the key.
-    let private = PrivateKeyDer::from_pem_slice(read_private(key)?.as_bytes()).ok();
-    let private = private.with_context(|| format!("{} is not an unencrypted private key in PEM", key.display()))?;
-    let server = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
-    let server = server.with_safe_default_protocol_versions()?.with_no_client_auth().with_single_cert(chain, private);
-    Ok(Arc::new(server.context("[tls]: `key` is not the private key of the first certificate in `cert`")?).into())
+pub(crate) fn listener(TlsFiles { cert, key }: &TlsFiles) -> Result<Watched<tls::Listener>, UsageError> {
+    tls::Listener::watch(cert, key).map_err(|error| UsageError(format!("{error:#}")))
 }
 
 fn read_private(path: &Path) -> anyhow::Result<Zeroizing<String>> {

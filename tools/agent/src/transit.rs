@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use tally_domain::{Reason, RequestId};
 
-pub(crate) use keys::check;
+pub(crate) use keys::{check, describe};
 
 /// The parts of Vault's API in which the agent has calls.
 const PATH_PREFIXES: [&str; 3] = ["/v1/transit/", "/v1/auth/", "/v1/sys/"];

@@ -41,10 +41,11 @@ impl fmt::Debug for EndpointConfig {
 #[error("{0}")]
 pub struct ConfigError(pub(crate) String);
 
-/// The source of `USER:PASSWORD`. It is read for each request, because Bitcoin Core writes a new cookie at each start.
+/// The source of `USER:PASSWORD`.
 pub(crate) enum Credentials {
+    /// It is read for each request, because Bitcoin Core writes a new cookie at each start.
     Cookie(PathBuf),
-    Password { user: String, file: PathBuf },
+    Password(Zeroizing<String>),
 }
 
 impl EndpointConfig {
@@ -59,6 +60,11 @@ impl EndpointConfig {
         for path in paths.into_iter().flatten() {
             *path = base.join(&*path);
         }
+    }
+
+    /// The files that an endpoint reads only when it is created.
+    pub fn files(&self) -> impl Iterator<Item = PathBuf> {
+        [&self.url_file, &self.password_file, &self.ca_file].into_iter().flatten().cloned()
     }
 
     pub(crate) fn error(&self, problem: impl fmt::Display) -> ConfigError {
@@ -99,9 +105,9 @@ impl EndpointConfig {
             // The cookie is missing while the node is stopped, which is no fault of the configuration.
             (Some(file), None, None) => Ok(Some(Credentials::Cookie(file.clone()))),
             (None, Some(user), Some(file)) => {
-                let credentials = Credentials::Password { user: user.clone(), file: file.clone() };
-                credentials.read().map_err(|problem| self.error(problem))?;
-                Ok(Some(credentials))
+                let password =
+                    read_line("password_file", file, Access::Owner).map_err(|problem| self.error(problem))?;
+                Ok(Some(Credentials::Password(Zeroizing::new([user, ":", &password].concat()))))
             }
             _ => Err(self.error("set either `cookie_file`, or both `user` and `password_file`")),
         }
@@ -112,10 +118,7 @@ impl Credentials {
     pub(crate) fn read(&self) -> Result<Zeroizing<String>, String> {
         match self {
             Self::Cookie(file) => read_line("cookie_file", file, Access::Any),
-            Self::Password { user, file } => {
-                let password = read_line("password_file", file, Access::Owner)?;
-                Ok(Zeroizing::new([user, ":", &password].concat()))
-            }
+            Self::Password(credentials) => Ok(credentials.clone()),
         }
     }
 }

@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tally_cli_support::output::{CommandOutput, Printer, UsageError};
+use tally_reload::Reloader;
 use tokio::signal::unix::{SignalKind, signal};
 
 /// The longest explanation of a finding. Each report repeats it.
@@ -23,7 +24,7 @@ pub struct Reconcile {
     /// The configuration file, with the profiles, chains, keys and triggers.
     #[arg(long, value_name = "FILE", required = true)]
     config: Option<PathBuf>,
-    /// Keep running until SIGTERM, and print each alert as a line.
+    /// Keep running until SIGTERM, and print each alert as a line. SIGHUP reloads the configuration.
     #[arg(long)]
     follow: bool,
     /// Show which triggers would have fired, without freezing, reporting to the cluster or running on_alert.
@@ -85,13 +86,14 @@ impl Reconcile {
         let statements = self.statement;
         let report = self.report;
         let options = Options { config, follows, is_dry_run, statements, report, out };
+        let reloader = if follows { Reloader::with_sighup()? } else { Reloader::files_only() };
         let mut terminate = signal(SignalKind::terminate())?;
         let mut interrupt = signal(SignalKind::interrupt())?;
         let (wake, woken) = std::sync::mpsc::sync_channel(1);
         let is_stopping = Arc::new(AtomicBool::new(false));
         let signals = Signals { is_stopping: is_stopping.clone(), wake: wake.clone(), woken };
         let runtime = tokio::runtime::Handle::current();
-        let mut running = tokio::task::spawn_blocking(move || run(options, &signals, &runtime));
+        let mut running = tokio::task::spawn_blocking(move || run(options, reloader, &signals, &runtime));
         tokio::select! {
             result = &mut running => return result?,
             _ = terminate.recv() => {}

@@ -10,6 +10,7 @@ use anyhow::{Context as _, bail, ensure};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 use tally_chain_rpc::{Endpoint, EndpointConfig};
 use tally_chains::reserves::Chain;
@@ -41,18 +42,17 @@ pub(crate) struct Config {
     /// A program and its arguments, or empty.
     pub(crate) on_alert: Vec<String>,
     pub(crate) chains: Vec<ChainConfig>,
-    /// A second copy of `chains`. Endpoints contain secrets, so they cannot be cloned.
-    pub(crate) chains_for_balances: Vec<ChainConfig>,
     /// Every watched key.
     pub(crate) keys: BTreeSet<KeyName>,
     pub(crate) triggers: Triggers,
 }
 
 /// One `[[chain]]`, with the keys that have a starting block on it.
+#[derive(Clone)]
 pub(crate) struct ChainConfig {
     /// The CAIP-2 name.
     pub(crate) id: String,
-    pub(crate) endpoints: Vec<EndpointConfig>,
+    pub(crate) endpoints: Arc<[EndpointConfig]>,
     /// A block is final with this many confirmations. The default is the tag `finalized` on EVM chains, 6 on Bitcoin.
     pub(crate) confirmations: Option<u64>,
     /// A head block that is older counts as stale. Each family has its own default.
@@ -140,8 +140,7 @@ impl Config {
     pub(crate) fn load(path: &Path) -> anyhow::Result<Self> {
         let text = input::as_text(&input::file(path, FILE_MAX_BYTES)?, path)?;
         let absolute = std::path::absolute(path)?;
-        let parse = || Self::parse(&text, absolute.parent().unwrap_or(&absolute));
-        let parsed = parse().and_then(|config| Ok(Self { chains_for_balances: parse()?.chains, ..config }));
+        let parsed = Self::parse(&text, absolute.parent().unwrap_or(&absolute));
         Ok(parsed.map_err(|error| UsageError(format!("{}: {error:#}", path.display())))?)
     }
 
@@ -183,7 +182,6 @@ impl Config {
             interval: file.interval.unwrap_or(INTERVAL_DEFAULT),
             on_alert: file.on_alert,
             chains,
-            chains_for_balances: Vec::new(),
             keys,
             triggers: file.triggers,
         })
@@ -200,7 +198,7 @@ impl ChainSection {
         }
         self.rpc.iter_mut().for_each(|endpoint| endpoint.resolve(dir));
         let Self { rpc: endpoints, confirmations, max_head_age, .. } = self;
-        Ok(ChainConfig { id, endpoints, confirmations, max_head_age, keys: Vec::new() })
+        Ok(ChainConfig { id, endpoints: endpoints.into(), confirmations, max_head_age, keys: Vec::new() })
     }
 }
 

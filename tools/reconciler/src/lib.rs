@@ -29,6 +29,7 @@ mod model;
 mod outcomes;
 mod report;
 mod run;
+mod settings;
 mod state;
 mod tenants;
 mod triggers;

@@ -2,18 +2,17 @@
 
 use crate::alerts::{self, Courier, one_line};
 use crate::balances::Summaries;
+use crate::bank;
 use crate::chain::is_evm;
-use crate::config::Config;
-use crate::freeze::{self, Freezer};
-use crate::guard::{Guard, View};
-use crate::logs::Logs;
+use crate::freeze;
+use crate::guard::View;
 use crate::model::Doubt;
 use crate::outcomes::Outcomes;
 use crate::report::{Report, ReportFile};
+use crate::settings::Settings;
 use crate::state::{self, StateFile};
-use crate::tenants::{Retry, Tenants};
+use crate::tenants::Retry;
 use crate::watcher::{self, ChainStatus, Progress, Shared};
-use crate::{bank, triggers};
 use anyhow::bail;
 use parking_lot::Mutex;
 use rusqlite::Connection;
@@ -23,17 +22,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender};
 use std::time::{Duration, Instant};
-use tally_cli_support::clock::now;
 use tally_cli_support::output::{CommandOutput, Printer, error_chain};
-use tally_cli_support::profile;
 use tally_client::Exit;
 use tally_domain::{ClusterId, Digest, Edition, KeyName, UnixMillis};
+use tally_reload::{Live, Reloader, Status};
 use tokio::runtime::Handle;
+use tokio::sync::oneshot;
 
 /// How often the progress of a catch-up is printed.
 const PROGRESS_PERIOD: Duration = Duration::from_secs(5);
 
 /// What the user has asked for.
+#[derive(Clone)]
 pub(crate) struct Options {
     pub(crate) config: PathBuf,
     pub(crate) follows: bool,
@@ -52,11 +52,11 @@ pub(crate) struct Signals {
 
 struct Run {
     options: Options,
-    config: Config,
+    /// The settings of the current round.
+    settings: Arc<Settings>,
     cluster: ClusterId,
     db: Connection,
     shared: Arc<Shared>,
-    tenants: Tenants,
     chains: Vec<Arc<Mutex<ChainStatus>>>,
     courier: Courier,
     outcomes: Outcomes,
@@ -73,48 +73,43 @@ struct Permissions {
 }
 
 /// Reconciles once, or until `signals` says to stop.
-pub(crate) fn run(options: Options, signals: &Signals, runtime: &Handle) -> anyhow::Result<CommandOutput> {
-    let mut config = Config::load(&options.config)?;
-    let auditor = profile::client(&config.auditor)?;
-    let cluster = auditor.profile().cluster.clone();
-    let tenants = Tenants::load(&config.profiles, &cluster, runtime.clone())?;
+pub(crate) fn run(
+    options: Options,
+    reloader: Reloader,
+    signals: &Signals,
+    runtime: &Handle,
+) -> anyhow::Result<CommandOutput> {
+    let live = Live::new(Settings::load(&options.config, runtime)?);
+    let settings = live.get();
+    let config = &settings.config;
+    let cluster = settings.auditor.profile().cluster.clone();
     let scratch = options.is_dry_run.then(tempfile::tempdir).transpose()?;
     let state =
         StateFile::open(&scratch.as_ref().map_or(config.state.clone(), |dir| dir.path().join("state")), &cluster)?;
     let db = state::connect(&state.path)?;
-    let guard_db = state::connect(&state.path)?;
-    let watched: Vec<_> = config.keys.iter().cloned().collect();
-    let logs = Logs::open(&guard_db, auditor, runtime.clone(), &config.bundle, &watched)?;
-    options.statements.iter().try_for_each(|path| bank::import(&db, path))?;
-    // A dry run shows what the trigger would have done in the past.
-    let armed_since =
-        triggers::arm_denials(&db, config.triggers.denials, if options.is_dry_run { UnixMillis(0) } else { now() })?;
-    let freezer = Freezer::new(tenants.clone(), options.is_dry_run);
     let shared = Arc::new(Shared {
-        guard: Mutex::new(Guard::new(guard_db, logs, config.triggers, freezer, watched, armed_since)),
+        guard: Mutex::new(settings.open_guard(&state.path, options.is_dry_run)?),
         state: state.path.clone(),
-        interval: config.interval,
+        settings: live,
         follows: options.follows,
         wake: signals.wake.clone(),
     });
-    let on_alert = if options.is_dry_run { Vec::new() } else { config.on_alert.clone() };
-    let chains = std::mem::take(&mut config.chains).into_iter().zip(std::mem::take(&mut config.chains_for_balances));
+    options.statements.iter().try_for_each(|path| bank::import(&db, path))?;
     let mut run = Run {
-        courier: Courier::new(options.follows.then_some(options.out), on_alert, runtime.clone()),
-        outcomes: Outcomes::new(&tenants),
+        courier: courier(&options, &settings),
+        outcomes: Outcomes::new(&settings.tenants),
         summaries: Summaries::default(),
         permissions: Permissions::default(),
         chains: Vec::new(),
         shared: shared.clone(),
-        options,
-        config,
+        options: options.clone(),
+        settings,
         cluster,
         db,
-        tenants,
     };
     // No chain may freeze before all have accepted their configuration.
     let guard = shared.guard.lock();
-    match chains.map(|(chain, copy)| watcher::start(&shared, chain, copy)).collect() {
+    match run.settings.config.chains.iter().map(|chain| watcher::start(&shared, &chain.id)).collect() {
         Ok(chains) => run.chains = chains,
         Err(error) => {
             std::mem::forget(guard);
@@ -122,14 +117,52 @@ pub(crate) fn run(options: Options, signals: &Signals, runtime: &Handle) -> anyh
         }
     }
     drop(guard);
-    let result = run.repeat(signals);
+    let result = std::thread::scope(|scope| {
+        let (_running, stopped) = oneshot::channel();
+        scope.spawn(|| runtime.block_on(keep_current(&shared, &options, reloader, stopped)));
+        run.repeat(signals)
+    });
     // The chains' threads end with the process, which loses nothing. Keeping the lock lets a freeze finish first, and
     // keeps them away from the runtime while it shuts down.
     std::mem::forget(shared.guard.lock());
     result
 }
 
+/// Takes up changed files and configurations. It waits for the guard's lock, so it needs a thread of its own.
+async fn keep_current(shared: &Shared, options: &Options, reloader: Reloader, stopped: oneshot::Receiver<()>) {
+    let reconfigure = async || {
+        let settings = shared.settings.get().successor(&options.config).await?;
+        // The guard changes first, so that no chain scans for a key whose logs are not followed.
+        let mut guard = shared.guard.lock();
+        *guard = settings.open_guard(&shared.state, options.is_dry_run)?;
+        shared.settings.set(settings);
+        shared.wake.try_send(()).unwrap_or_default();
+        Ok(())
+    };
+    let log = |line: &str| options.out.note(&one_line(line));
+    tokio::select! {
+        _ = stopped => (),
+        never = reloader.run(Status::default(), || shared.settings.get().parts(), reconfigure, log) => match never {},
+    }
+}
+
+fn courier(options: &Options, settings: &Settings) -> Courier {
+    let on_alert = if options.is_dry_run { Vec::new() } else { settings.config.on_alert.clone() };
+    Courier::new(options.follows.then_some(options.out), on_alert, settings.tenants.runtime.clone())
+}
+
 impl Run {
+    /// Takes up reloaded settings. Alerts and outcomes that are still to be sent are in the state file.
+    fn follow_settings(&mut self) {
+        let settings = self.shared.settings.get();
+        if !Arc::ptr_eq(&settings, &self.settings) {
+            self.courier = courier(&self.options, &settings);
+            self.outcomes = Outcomes::new(&settings.tenants);
+            self.permissions = Permissions::default();
+            self.settings = settings;
+        }
+    }
+
     fn repeat(&mut self, signals: &Signals) -> anyhow::Result<CommandOutput> {
         let out = self.options.out;
         let follows = self.options.follows;
@@ -137,6 +170,7 @@ impl Run {
         let mut printed_warnings = Vec::new();
         let mut printed_progress = Instant::now();
         while !signals.is_stopping.load(Ordering::Relaxed) {
+            self.follow_settings();
             let (mut report, has_more) = self.round()?;
             if follows {
                 report.warnings.extend(file.as_mut().and_then(|file| file.update(&report, &self.db)));
@@ -152,7 +186,7 @@ impl Run {
                 printed_progress = Instant::now();
             }
             if !has_more {
-                signals.woken.recv_timeout(self.config.interval).unwrap_or_default();
+                signals.woken.recv_timeout(self.settings.config.interval).unwrap_or_default();
             }
         }
         self.courier.deliver(&self.db)?;
@@ -166,7 +200,7 @@ impl Run {
     fn round(&mut self) -> anyhow::Result<(Report, bool)> {
         // The statuses come first. Everything read afterwards then includes the findings of the blocks that they cover.
         let chains: Vec<_> = self.chains.iter().map(|status| status.lock().clone()).collect();
-        let recent = Instant::now().checked_sub(self.config.interval).unwrap_or_else(Instant::now);
+        let recent = Instant::now().checked_sub(self.settings.config.interval).unwrap_or_else(Instant::now);
         let view = self.shared.guard.lock().refresh(recent, &self.starts(&chains))?;
         let bank = bank::settle(&self.db, view.incomplete.is_empty()).and_then(|()| bank::coverage(&self.db));
         self.shared.guard.lock().act()?;
@@ -177,8 +211,8 @@ impl Run {
         let mut report = Report {
             cluster: self.cluster.clone(),
             is_dry_run: self.options.is_dry_run,
-            interval: self.config.interval,
-            keys: self.config.keys.clone(),
+            interval: self.settings.config.interval,
+            keys: self.settings.config.keys.clone(),
             warnings: Vec::new(),
             chains,
             accounts,
@@ -192,7 +226,7 @@ impl Run {
             has_more |= self.outcomes.send(&self.db)?;
         }
         if !self.options.is_dry_run {
-            report.warnings = self.summaries.send(&self.tenants, &report.view, &report.chains);
+            report.warnings = self.summaries.send(&self.settings.tenants, &report.view, &report.chains);
         }
         self.check_permissions(&report.view);
         report.warnings.extend(self.warnings(&report));
@@ -206,14 +240,19 @@ impl Run {
             let start = starts.entry(key.key.clone()).or_insert(key.start_time);
             *start = key.start_time.min(*start);
         }
-        self.config.keys.iter().map(|key| (key.clone(), starts.get(key).copied().unwrap_or(UnixMillis(0)))).collect()
+        self.settings
+            .config
+            .keys
+            .iter()
+            .map(|key| (key.clone(), starts.get(key).copied().unwrap_or(UnixMillis(0))))
+            .collect()
     }
 
     fn check_permissions(&mut self, view: &View) {
         let Permissions { checked, retry, warnings } = &mut self.permissions;
         let current = view.bundle.as_ref().map(|bundle| (bundle.digest(), view.keys.len()));
-        if self.config.triggers.can_freeze() && !view.is_catching_up && *checked != current && retry.is_due() {
-            match freeze::check_permissions(&self.tenants, &view.keys) {
+        if self.settings.config.triggers.can_freeze() && !view.is_catching_up && *checked != current && retry.is_due() {
+            match freeze::check_permissions(&self.settings.tenants, &view.keys) {
                 Ok(found) => (*checked, *warnings) = (current, found),
                 Err(error) => {
                     retry.record_failure();
@@ -226,7 +265,7 @@ impl Run {
     fn warnings(&self, report: &Report) -> Vec<String> {
         let mut warnings = self.permissions.warnings.clone();
         for key in &report.view.keys {
-            if let Err(error) = self.tenants.client(&key.tenant) {
+            if let Err(error) = self.settings.tenants.client(&key.tenant) {
                 warnings.push(format!("key {} cannot be frozen, and its outcomes are not reported: {error}", key.name));
             }
         }

@@ -3,11 +3,12 @@
 use crate::balances::{self, Holdings};
 use crate::bitcoin::BitcoinChain;
 use crate::chain::{Chain, Coverage, Pass, Scanned, is_evm};
-use crate::config::{ChainConfig, KeyOnChain};
+use crate::config::ChainConfig;
 use crate::declared::Plan;
 use crate::evm::EvmChain;
 use crate::guard::{Guard, View};
 use crate::model::Doubt;
+use crate::settings::Settings;
 use crate::state;
 use anyhow::{Context as _, anyhow, ensure};
 use parking_lot::Mutex;
@@ -20,6 +21,7 @@ use std::sync::mpsc::SyncSender;
 use std::time::{Duration, Instant};
 use tally_cli_support::output::error_chain;
 use tally_domain::KeyName;
+use tally_reload::Live;
 
 /// A chain that is behind its head for this long alerts, because a theft would be seen late.
 const BEHIND_MAX: Duration = Duration::from_secs(300);
@@ -34,10 +36,20 @@ const BALANCES_PAUSE_FACTOR: u32 = 4;
 pub(crate) struct Shared {
     pub(crate) guard: Mutex<Guard>,
     pub(crate) state: PathBuf,
-    pub(crate) interval: Duration,
+    pub(crate) settings: Live<Settings>,
     pub(crate) follows: bool,
     /// Wakes the main thread.
     pub(crate) wake: SyncSender<()>,
+}
+
+impl Shared {
+    fn interval(&self) -> Duration {
+        self.settings.get().config.interval
+    }
+
+    fn chain(&self, id: &str) -> anyhow::Result<Arc<ChainConfig>> {
+        Ok(self.settings.get().chains.get(id).context("the chain is not configured")?.get())
+    }
 }
 
 /// The result of a chain's last pass.
@@ -91,26 +103,36 @@ impl ChainStatus {
 struct Instance {
     db: Connection,
     chain: Box<dyn Chain>,
-    configured: Vec<KeyOnChain>,
+    config: Arc<ChainConfig>,
     plan: Plan,
 }
 
 impl Instance {
-    fn open(shared: &Shared, config: ChainConfig) -> anyhow::Result<Self> {
+    fn open(shared: &Shared, id: &str) -> anyhow::Result<Self> {
         let db = state::connect(&shared.state)?;
-        let configured = config.keys.clone();
-        let chain: Box<dyn Chain> = if is_evm(&config.id) {
-            Box::new(EvmChain::new(&db, config)?)
+        let config = shared.chain(id)?;
+        let chain: Box<dyn Chain> = if is_evm(id) {
+            Box::new(EvmChain::new(&db, ChainConfig::clone(&config))?)
         } else {
-            Box::new(BitcoinChain::new(&db, config)?)
+            Box::new(BitcoinChain::new(&db, ChainConfig::clone(&config))?)
         };
-        Ok(Self { db, chain, configured, plan: Plan::default() })
+        Ok(Self { db, chain, config, plan: Plan::default() })
+    }
+
+    /// Opens the chain again if its settings were reloaded. Its progress is in the state file.
+    fn follow_settings(&mut self, shared: &Shared) -> anyhow::Result<()> {
+        let config = shared.chain(&self.config.id)?;
+        // An endpoint's file may have become invalid again. The reloader reports that, and the old one stays in use.
+        if !Arc::ptr_eq(&config, &self.config) && config.open_endpoints().is_ok() {
+            *self = Self::open(shared, &config.id)?;
+        }
+        Ok(())
     }
 
     /// Watches the paths that the newest bundle declares.
     fn follow_bundle(&mut self, view: &View) -> anyhow::Result<()> {
         let bundle = pass(&self.db, view)?.bundle;
-        self.plan = Plan::new(self.chain.id(), &self.configured, &view.keys, |key| bundle.declared_paths(key))?;
+        self.plan = Plan::new(self.chain.id(), &self.config.keys, &view.keys, |key| bundle.declared_paths(key))?;
         self.chain.set_keys(self.plan.keys.clone());
         Ok(())
     }
@@ -123,16 +145,12 @@ struct Watcher {
     status: Arc<Mutex<ChainStatus>>,
 }
 
-/// Starts the thread of a chain, and returns once it has accepted its configuration. `for_balances` is a second copy of
-/// that. Without `--follow`, the thread ends when it has read the balances.
-pub(crate) fn start(
-    shared: &Arc<Shared>,
-    config: ChainConfig,
-    for_balances: ChainConfig,
-) -> anyhow::Result<Arc<Mutex<ChainStatus>>> {
-    let id = config.id.clone();
+/// Starts the thread of a chain, and returns once it has accepted its configuration. Without `--follow`, the thread
+/// ends when it has read the balances.
+pub(crate) fn start(shared: &Arc<Shared>, id: &str) -> anyhow::Result<Arc<Mutex<ChainStatus>>> {
+    let config = shared.chain(id)?;
     let status = Arc::new(Mutex::new(ChainStatus {
-        id: id.clone(),
+        id: id.into(),
         keys: config.keys.iter().map(|key| key.name.clone()).collect(),
         coverage: Coverage::default(),
         progress: Progress::Starting,
@@ -141,10 +159,10 @@ pub(crate) fn start(
     }));
     let watcher = Watcher { shared: shared.clone(), status: status.clone() };
     let (opened, result) = std::sync::mpsc::sync_channel(1);
-    std::thread::Builder::new().name(id.clone()).spawn(move || match Instance::open(&watcher.shared, config) {
+    std::thread::Builder::new().name(id.into()).spawn(move || match Instance::open(&watcher.shared, &config.id) {
         Ok(instance) => {
             drop(opened.send(Ok(())));
-            watcher.watch(instance, for_balances);
+            watcher.watch(instance);
         }
         Err(error) => drop(opened.send(Err(error))),
     })?;
@@ -153,15 +171,15 @@ pub(crate) fn start(
 }
 
 impl Watcher {
-    fn watch(self, mut instance: Instance, for_balances: ChainConfig) {
+    fn watch(self, mut instance: Instance) {
         let view = self.catch_up(&mut instance);
         let (read, received) = std::sync::mpsc::sync_channel(1);
         let second = self.clone();
-        std::thread::spawn(move || second.watch_balances(for_balances, view, &read));
+        std::thread::spawn(move || second.watch_balances(view, &read));
         // New balances are published after a pass has checked them, so that no report shows a loss without its finding.
         if self.shared.follows {
             loop {
-                let holdings = received.recv_timeout(self.shared.interval);
+                let holdings = received.recv_timeout(self.shared.interval());
                 self.catch_up(&mut instance);
                 if let Ok(holdings) = holdings {
                     self.publish(|status| status.holdings = Some(Arc::new(holdings)));
@@ -200,6 +218,7 @@ impl Watcher {
             let is_done = matches!(progress, Progress::Current | Progress::Failed(_));
             self.publish(|status| {
                 status.progress = progress;
+                status.keys = instance.config.keys.iter().map(|key| key.name.clone()).collect();
                 if is_done {
                     status.updated = Instant::now();
                 }
@@ -214,6 +233,7 @@ impl Watcher {
     }
 
     fn pass(&self, instance: &mut Instance, view: &mut Option<View>) -> anyhow::Result<Progress> {
+        instance.follow_settings(&self.shared)?;
         let heads = instance.chain.read_heads();
         let view = view.insert(self.read_logs(&Coverage::default())?);
         instance.follow_bundle(view)?;
@@ -242,13 +262,15 @@ impl Watcher {
         self.shared.guard.lock().refresh(called, &starts)
     }
 
-    fn watch_balances(&self, config: ChainConfig, mut view: Option<View>, results: &SyncSender<Holdings>) {
-        let mut instance = without_panic(|| Instance::open(&self.shared, config));
+    fn watch_balances(&self, mut view: Option<View>, results: &SyncSender<Holdings>) {
+        let mut opened: Option<Instance> = None;
         loop {
             let began = Instant::now();
             let status = self.status.lock().clone();
             let read = without_panic(|| {
-                let instance = instance.as_mut().map_err(|error| anyhow!(error_chain(error)))?;
+                let instance = opened.take().map_or_else(|| Instance::open(&self.shared, &status.id), Ok)?;
+                let instance = opened.insert(instance);
+                instance.follow_settings(&self.shared)?;
                 let view = view.as_ref().context("the logs could not be read")?;
                 instance.follow_bundle(view)?;
                 balances::read(instance.chain.as_mut(), &pass(&instance.db, view)?, &self.shared.state)
@@ -256,7 +278,7 @@ impl Watcher {
             let bundle = view.as_ref().and_then(|view| view.bundle.as_deref());
             let holdings = read.unwrap_or_else(|error| Holdings::unknown(&status, bundle, &error));
             let intervals = if holdings.error.is_some() && is_evm(&status.id) { 1 } else { BALANCES_INTERVALS };
-            let pause = (self.shared.interval * intervals).max(began.elapsed() * BALANCES_PAUSE_FACTOR);
+            let pause = (self.shared.interval() * intervals).max(began.elapsed() * BALANCES_PAUSE_FACTOR);
             if results.send(holdings).is_err() || !self.shared.follows {
                 return;
             }

@@ -95,15 +95,28 @@ impl Chain {
         Err(failure)
     }
 
+    /// Fails if an endpoint serves another chain, which would stop the driver. An outage is no reason to fail.
+    pub(crate) fn check_endpoints(&self) -> anyhow::Result<()> {
+        for (endpoint, _) in &self.endpoints {
+            if let Ok(Quantity(served)) = endpoint.call_once("eth_chainId", json!([])) {
+                self.check_id(endpoint, served)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn check_id(&self, endpoint: &Endpoint, served: u64) -> Result<(), UsageError> {
+        if served != self.id {
+            let cause = format!("endpoint {} serves eip155:{served}, and not eip155:{}", endpoint.name(), self.id);
+            return Err(UsageError(format!("{cause}; correct `rpc` or `chain` in the configuration")));
+        }
+        Ok(())
+    }
+
     fn head(&self, endpoint: &Endpoint, is_checked: &AtomicBool) -> anyhow::Result<Header> {
         if !is_checked.load(Ordering::Relaxed) {
             let Quantity(served) = endpoint.call("eth_chainId", json!([]))?;
-            if served != self.id {
-                let name = endpoint.name();
-                let id = self.id;
-                let cause = format!("endpoint {name} serves eip155:{served}, and not eip155:{id}");
-                return Err(UsageError(format!("{cause}; correct `rpc` or `chain` in the configuration")).into());
-            }
+            self.check_id(endpoint, served)?;
             is_checked.store(true, Ordering::Relaxed);
         }
         Ok(endpoint.call("eth_getBlockByNumber", json!(["latest", false]))?)

@@ -8,13 +8,14 @@ use crate::payment::{Order, Rejection, State, Status};
 use crate::sender::Sender;
 use anyhow::Context as _;
 use serde_json::{Value, json};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tally_cli_support::input;
 use tally_cli_support::output::{CommandOutput, Printer, UsageError, field};
 use tally_client::Exit;
 use tally_domain::RequestId;
 use tally_domain::decimal::format_trimmed;
+use tally_reload::Reloader;
 use tokio::signal::unix::{SignalKind, signal};
 
 /// How often a waiting command reads the outbox.
@@ -55,7 +56,7 @@ enum Action {
     ///
     /// Repeating the command with the same ID and content continues the same payment.
     Pay(Pay),
-    /// Send the outbox's payments until SIGTERM.
+    /// Send the outbox's payments until SIGTERM. SIGHUP reloads the configuration.
     Run {
         #[command(flatten)]
         config: ConfigArg,
@@ -125,9 +126,11 @@ impl Action {
         match self {
             Self::Pay(pay) => pay.run(out).await,
             Self::Run { config, until_idle } => {
+                let reloader = Reloader::with_sighup()?;
                 let sender = Sender::open(&config.config)?;
                 let is_idle = async || Ok(until_idle && sender.with_outbox(|outbox| outbox.is_finished(None)).await?);
-                let is_cut_short = !drive_until(&sender, out, is_idle).await? && until_idle;
+                let driving = drive_until(&sender, out, is_idle);
+                let is_cut_short = !with_reloads(&sender, &config.config, reloader, out, driving).await? && until_idle;
                 Ok(summary(&sender).await?.exit_with(if is_cut_short { Exit::Unavailable } else { Exit::Done }))
             }
             Self::Status { config, id } => Ok(show(&Sender::open(&config.config)?.status(&id).await?)),
@@ -176,7 +179,7 @@ impl Pay {
             // The outbox may not know yet that the approvers have decided.
             let pending = progress.request_id.filter(|_| is_new && progress.state == State::AwaitingApproval);
             if let Some(request) = pending.and_then(|request| RequestId::from_hex(&request))
-                && is_undecided(&sender.client, request, &["waiting"]).await
+                && is_undecided(&sender.settings.get().client, request, &["waiting"]).await
             {
                 return Ok(true);
             }
@@ -186,8 +189,25 @@ impl Pay {
         };
         let advice =
             || format!("payment {id} stays in the outbox and continues under the same ID, but the sender has stopped");
-        drive_until(&sender, out, is_over).await.with_context(advice)?;
+        let driving = drive_until(&sender, out, is_over);
+        with_reloads(&sender, &self.config.config, Reloader::files_only(), out, driving).await.with_context(advice)?;
         Ok(outcome(&sender.status(id).await?))
+    }
+}
+
+/// Keeps the sender's files and configuration current while `work` runs.
+async fn with_reloads<T>(
+    sender: &Sender,
+    config: &Path,
+    reloader: Reloader,
+    out: Printer,
+    work: impl Future<Output = T>,
+) -> T {
+    let status = tally_reload::Status::default();
+    let reconfigure = async || sender.reconfigure(config).await;
+    tokio::select! {
+        outcome = work => outcome,
+        never = reloader.run(status, || sender.parts(), reconfigure, |line| out.note(line)) => match never {},
     }
 }
 

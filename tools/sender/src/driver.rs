@@ -18,6 +18,7 @@ use crate::config::Config;
 use crate::outbox::Outbox;
 use crate::payment::{Ending, Notice, Payment};
 use crate::series::SeriesCache;
+use crate::settings::Settings;
 use crate::slot::{Pace, Signature, Slot, Version};
 use alloy_primitives::Address;
 use anyhow::Context as _;
@@ -25,8 +26,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tally_cli_support::output::{UsageError, error_chain};
-use tally_client::{Client, ClientError, Profile};
+use tally_client::ClientError;
 use tally_domain::RequestId;
+use tally_reload::Live;
 use tokio::runtime::Runtime;
 use tokio::sync::{oneshot, watch};
 
@@ -53,14 +55,10 @@ pub struct Running {
 
 impl Running {
     /// `log` receives warnings, and each change of the problem that holds up payments.
-    pub(crate) fn start(
-        config: Arc<Config>,
-        chain: Arc<Chain>,
-        log: impl Fn(&str) + Send + 'static,
-    ) -> std::io::Result<Self> {
+    pub(crate) fn start(settings: Live<Settings>, log: impl Fn(&str) + Send + 'static) -> std::io::Result<Self> {
         let (stop, stopping) = watch::channel(());
         let (end, ended) = oneshot::channel();
-        let drive = move || drop(end.send(drive(config, &chain, stopping, log)));
+        let drive = move || drop(end.send(drive(&settings, stopping, log)));
         std::thread::Builder::new().name("sender".into()).spawn(drive)?;
         Ok(Self { stop, ended })
     }
@@ -77,23 +75,24 @@ impl Running {
     }
 }
 
-fn drive(config: Arc<Config>, chain: &Chain, mut stop: watch::Receiver<()>, log: impl Fn(&str)) -> anyhow::Result<()> {
+fn drive(settings: &Live<Settings>, mut stop: watch::Receiver<()>, log: impl Fn(&str)) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut is_stopped_within =
         |pause| runtime.block_on(async { tokio::time::timeout(pause, stop.changed()).await.is_ok() });
     let _lock = loop {
-        match Outbox::try_lock(&config.state)? {
+        match Outbox::try_lock(&settings.get().config.state)? {
             Some(lock) => break lock,
             None if is_stopped_within(LOCK_POLL) => return Ok(()),
             None => (),
         }
     };
-    let mut driver = Driver::open(config.clone(), chain, &runtime)?;
+    let mut driver = Driver::open(&settings.get(), &runtime)?;
     if let Some(warning) = runtime.block_on(driver.cluster.profile_warning()) {
         log(&warning);
     }
     let mut logged = None;
     loop {
+        driver.adopt(&settings.get());
         let problem = driver.pass()?;
         driver.warnings.drain(..).for_each(|warning| log(&warning));
         if problem != driver.outbox.problem()? {
@@ -103,7 +102,7 @@ fn drive(config: Arc<Config>, chain: &Chain, mut stop: watch::Receiver<()>, log:
             log(problem.as_deref().unwrap_or("the sender works again"));
             logged = problem;
         }
-        if is_stopped_within(if driver.has_advanced { Duration::ZERO } else { config.interval }) {
+        if is_stopped_within(if driver.has_advanced { Duration::ZERO } else { driver.config.interval }) {
             return Ok(());
         }
     }
@@ -111,7 +110,7 @@ fn drive(config: Arc<Config>, chain: &Chain, mut stop: watch::Receiver<()>, log:
 
 pub(crate) struct Driver<'a> {
     config: Arc<Config>,
-    chain: &'a Chain,
+    chain: Arc<Chain>,
     runtime: &'a Runtime,
     cluster: Cluster,
     outbox: Outbox,
@@ -136,15 +135,15 @@ pub(crate) struct Driver<'a> {
 }
 
 impl<'a> Driver<'a> {
-    pub(crate) fn open(config: Arc<Config>, chain: &'a Chain, runtime: &'a Runtime) -> anyhow::Result<Self> {
-        let profile = Profile::load(&config.profile).map_err(ClientError::from)?;
-        let outbox = Outbox::open(&config.state, &config.identity(&profile))?;
-        let client = runtime.block_on(async { Client::new(profile) })?;
+    pub(crate) fn open(settings: &Settings, runtime: &'a Runtime) -> anyhow::Result<Self> {
+        let config = settings.config.clone();
+        let client = settings.client.clone();
+        let outbox = Outbox::open(&config.state, &config.identity(client.profile()))?;
         Ok(Self {
             slots: outbox.open_slots()?.into_iter().map(|slot| (slot.key(), slot)).collect(),
             cluster: Cluster { client, config: config.clone(), series: SeriesCache::default() },
             config,
-            chain,
+            chain: settings.chain.get(),
             runtime,
             outbox,
             addresses: HashMap::new(),
@@ -159,13 +158,26 @@ impl<'a> Driver<'a> {
         })
     }
 
+    /// Takes up reloaded settings. It is called between passes, so that one pass sees one set of endpoints.
+    fn adopt(&mut self, settings: &Settings) {
+        self.config = settings.config.clone();
+        self.cluster.config = settings.config.clone();
+        self.cluster.client = settings.client.clone();
+        let chain = settings.chain.get();
+        if !Arc::ptr_eq(&self.chain, &chain) {
+            // An endpoint's name may now stand for another server.
+            self.searches.clear();
+            self.chain = chain;
+        }
+    }
+
     /// Runs each step once, and returns the first problem that may pass. A step fails only with a [fatal](is_fatal)
     /// error, so that the trouble of one address or payment does not hold up the others.
     fn pass(&mut self) -> anyhow::Result<Option<String>> {
         self.has_advanced = false;
         self.counts.clear();
         self.freeze_check = None;
-        let chain = self.chain;
+        let chain = self.chain.clone();
         let has_work = !self.slots.is_empty() || !self.outbox.queue()?.is_empty();
         if has_work && let Some(view) = self.tolerate(|_| chain.view())? {
             self.observe(&view)?;

@@ -24,6 +24,7 @@ mod payment;
 mod refusal;
 mod sender;
 mod series;
+mod settings;
 mod slot;
 #[cfg(test)]
 mod tests;

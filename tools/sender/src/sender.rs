@@ -1,22 +1,20 @@
 //! The calls of the command line and of the agent: add, look up and cancel payments.
 
 use crate::assets::{Assets, active_bundle};
-use crate::chain::Chain;
-use crate::config::Config;
 use crate::driver::{Driver, Plan, Running};
 use crate::outbox::Outbox;
 use crate::payment::{Order, Payment, Progress, Rejection, Status, Terms, Transfer};
+use crate::settings::Settings;
 use parking_lot::Mutex;
 use std::path::Path;
 use std::sync::Arc;
-use tally_client::{Client, ClientError, Profile, RequestParams};
-use tally_domain::Digest;
+use tally_client::{Client, RequestParams};
+use tally_domain::{Digest, KeyName};
+use tally_reload::{Live, Part};
 
-/// An open outbox. The errors of its calls include [`Rejection`] and [`ClientError`].
+/// An open outbox. The errors of its calls include [`Rejection`] and [`tally_client::ClientError`].
 pub struct Sender {
-    config: Arc<Config>,
-    chain: Arc<Chain>,
-    pub(crate) client: Client,
+    pub(crate) settings: Live<Settings>,
     outbox: Arc<Mutex<Outbox>>,
     /// The assets of the bundle that was last seen active.
     assets: tokio::sync::Mutex<Option<(Digest, Assets)>>,
@@ -30,16 +28,35 @@ impl Sender {
     /// # Errors
     /// If the configuration or one of its files is invalid.
     pub fn open(config: &Path) -> anyhow::Result<Self> {
-        let config = Config::load(config)?;
-        let profile = Profile::load(&config.profile).map_err(ClientError::from)?;
+        let settings = Settings::load(config)?;
+        let identity = settings.config.identity(settings.client.profile());
         Ok(Self {
-            chain: Arc::new(Chain::new(&config)?),
-            outbox: Arc::new(Mutex::new(Outbox::open(&config.state, &config.identity(&profile))?)),
-            client: Client::new(profile)?,
-            config: Arc::new(config),
+            outbox: Arc::new(Mutex::new(Outbox::open(&settings.config.state, &identity)?)),
+            settings: Live::new(settings),
             assets: tokio::sync::Mutex::default(),
             checked: tokio::sync::OnceCell::new(),
         })
+    }
+
+    /// The certificates and the endpoints' files, for a reloader.
+    pub fn parts(&self) -> Vec<Part> {
+        let settings = self.settings.get();
+        vec![Part::client("the sender", &settings.client), settings.chain.part("`rpc`")]
+    }
+
+    /// Replaces the configuration. A running driver keeps its lock, and uses the new one from its next pass.
+    ///
+    /// # Errors
+    /// If the configuration is invalid, or its change needs a restart. The old one then stays in use.
+    pub async fn reconfigure(&self, config: &Path) -> anyhow::Result<()> {
+        self.settings.set(self.settings.get().successor(config).await?);
+        Ok(())
+    }
+
+    /// The client and the key that sign the payments.
+    pub fn signer(&self) -> (Client, KeyName) {
+        let settings = self.settings.get();
+        (settings.client.clone(), settings.config.key.clone())
     }
 
     /// Starts to send the outbox's payments. `log` receives warnings, and each change of the problem that holds them up.
@@ -47,7 +64,7 @@ impl Sender {
     /// # Errors
     /// If no thread can be started.
     pub fn start(&self, log: impl Fn(&str) + Send + 'static) -> std::io::Result<Running> {
-        Running::start(self.config.clone(), self.chain.clone(), log)
+        Running::start(self.settings.clone(), log)
     }
 
     /// Adds a payment durably, or returns the one that has the same ID and content.
@@ -55,7 +72,7 @@ impl Sender {
     /// # Errors
     /// If the order is invalid, its ID has other content, or the nodes cannot say what its asset is.
     pub async fn add(&self, order: Order) -> anyhow::Result<Status> {
-        let terms = Terms::of(order, self.config.chain_id)?;
+        let terms = Terms::of(order, self.settings.get().config.chain_id)?;
         if let Some(status) = self.repeated(&terms).await? {
             return Ok(status);
         }
@@ -87,7 +104,7 @@ impl Sender {
 
     /// Plans a payment without adding it. The inner error is the payment that already has this ID and content.
     pub(crate) async fn preview(&self, order: Order) -> anyhow::Result<Result<Plan, Status>> {
-        let terms = Terms::of(order, self.config.chain_id)?;
+        let terms = Terms::of(order, self.settings.get().config.chain_id)?;
         if let Some(status) = self.repeated(&terms).await? {
             return Ok(Err(status));
         }
@@ -109,11 +126,10 @@ impl Sender {
         &self,
         work: impl FnOnce(&mut Driver) -> anyhow::Result<T> + Send + 'static,
     ) -> anyhow::Result<T> {
-        let config = self.config.clone();
-        let chain = self.chain.clone();
+        let settings = self.settings.get();
         let run = move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            work(&mut Driver::open(config, &chain, &runtime)?)
+            work(&mut Driver::open(&settings, &runtime)?)
         };
         tokio::task::spawn_blocking(run).await?
     }
@@ -143,15 +159,15 @@ impl Sender {
     }
 
     async fn transfer(&self, terms: &Terms) -> anyhow::Result<Transfer> {
-        let chain = self.config.chain();
+        let Settings { config, client, .. } = &*self.settings.get();
+        let chain = config.chain();
         // The SDK checks the note now, so that it cannot fail when the payment is sent.
-        self.client
-            .sign_intent(RequestParams::sign_evm(self.config.key.clone(), &chain, Vec::new()).note(&terms.note))?;
-        let digest = active_bundle(&self.client).await?;
+        client.sign_intent(RequestParams::sign_evm(config.key.clone(), &chain, Vec::new()).note(&terms.note))?;
+        let digest = active_bundle(client).await?;
         let mut cache = self.assets.lock().await;
         let (_, assets) = match cache.take().filter(|(cached, _)| *cached == digest) {
             Some(cached) => cache.insert(cached),
-            None => cache.insert((digest, Assets::fetch(&self.client, digest).await?)),
+            None => cache.insert((digest, Assets::fetch(client, digest).await?)),
         };
         Ok(assets.transfer(&chain, terms)?)
     }

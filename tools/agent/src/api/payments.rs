@@ -33,7 +33,7 @@ pub(super) fn read_order(body: &mut Body) -> Result<Order, Problem> {
 }
 
 fn sender(agent: &Agent) -> Result<&Sender, Problem> {
-    agent.sender.as_ref().ok_or_else(|| {
+    agent.sender.as_deref().ok_or_else(|| {
         let detail = "The agent sends no payments. Add a [send] table to its configuration.";
         Problem::new(StatusCode::NOT_FOUND, "NOT_SERVED", detail)
     })

@@ -163,7 +163,7 @@ fn key_type(key: &HsmPublicKey, signs_digests: bool) -> Option<KeyType> {
 }
 
 /// The response to `GET keys/NAME`.
-pub(super) async fn describe(agent: &Agent, name: &KeyName) -> Result<Value, Problem> {
+pub(crate) async fn describe(agent: &Agent, name: &KeyName) -> Result<Value, Problem> {
     let own = match find(agent, name, None).await? {
         ToolKey::Signing(latest) => describe_signing_key(agent, name, &latest).await?,
         ToolKey::Kek => describe_kek(agent, name).await?,

@@ -169,7 +169,7 @@ impl Driver<'_> {
 
     /// Plans a payment that is not in the outbox, and changes nothing.
     pub(crate) fn preview(&mut self, payment: &mut Payment) -> anyhow::Result<Plan> {
-        let chain = self.chain;
+        let chain = self.chain.clone();
         let request = self.runtime.block_on(self.cluster.next_request(payment))?;
         self.plan(&chain.view()?, payment, request)
     }

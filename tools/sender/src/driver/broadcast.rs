@@ -67,7 +67,7 @@ impl Driver<'_> {
     /// through here. `earlier` is the slot's last refusal.
     pub(super) fn submit(&mut self, version: &Version, earlier: Option<&Refusal>) -> anyhow::Result<Option<Refusal>> {
         let raw = version.raw().context("the version has no signature")?;
-        let chain = self.chain;
+        let chain = self.chain.clone();
         let mut is_accepted = false;
         let mut errors = Vec::new();
         for endpoint in chain.checked_endpoints() {

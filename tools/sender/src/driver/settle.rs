@@ -39,7 +39,7 @@ impl Driver<'_> {
         if candidates.is_empty() {
             return Ok(());
         }
-        let chain = self.chain;
+        let chain = self.chain.clone();
         view.resume();
         let Some(blocks) = self.tolerate(|_| chain.final_blocks())? else { return Ok(()) };
         let mut waiting = None;
