@@ -76,8 +76,6 @@ impl Site {
 
     /// Makes a fetched and changed directory the active bundle.
     fn activate(&self, dir: &str, version: u64) {
-        let [old, new] = [version - 1, version].map(|n| format!("version = {n}"));
-        self.edit(&format!("{dir}/bundle.toml"), |text| text.replace(&old, &new));
         self.tally(&format!(
             "policy sign {dir} --previous {dir}.bundle --key alice.key --key bob.key --out {version}.bundle"
         ));

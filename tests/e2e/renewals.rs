@@ -153,7 +153,7 @@ async fn next_version_skips_a_void_bundle_that_only_one_node_has_seen() {
 
     cluster.launch(2, &[]);
     cluster.wait_serving(2).await;
-    expect(&cluster, 0, "tally policy fetch next", "set `version = 8`");
+    expect(&cluster, 0, "tally policy fetch next", "has `version = 8`");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

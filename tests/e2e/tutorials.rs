@@ -3,6 +3,8 @@
 //! In a `console` block, `$ ` starts a command and the lines below it are its output. Within a line, `...` matches any
 //! text. A line of only `...` matches any number of lines.
 
+mod services;
+
 use crate::harness::programs;
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
@@ -48,13 +50,19 @@ fn output_matches(expected: &[&str], actual: &[&str]) -> bool {
     }
 }
 
-/// The reader's working directory, and the `tally dev up` that runs in their other terminal.
+/// The reader's working directory, and the commands that run in their other terminals.
 struct Terminal {
     dir: tempfile::TempDir,
-    cluster: Option<Child>,
+    servers: Vec<Child>,
 }
 
 impl Terminal {
+    fn new() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        File::create(dir.path().join("variables")).unwrap();
+        Self { dir, servers: Vec::new() }
+    }
+
     /// Each command has its own shell. The file `variables` carries variables from one shell to the next.
     fn shell(&self, command: &str) -> Command {
         let programs = tally_checkout::programs();
@@ -76,11 +84,32 @@ impl Terminal {
         String::from_utf8(self.shell(command).output().unwrap().stdout).unwrap()
     }
 
-    /// Returns the first lines that `tally dev up` prints. It prints them when all nodes are ready.
-    fn start_cluster(&mut self, command: &str, lines: usize) -> String {
-        let child = self.shell(&format!("exec {command}")).stdout(Stdio::piped()).spawn().unwrap();
-        let output = BufReader::new(self.cluster.insert(child).stdout.as_mut().unwrap());
+    /// Returns the first lines that `tally dev up` or `tally agent` prints. They print them when they are ready.
+    fn start(&mut self, command: &str, lines: usize) -> String {
+        self.servers.push(self.shell(&format!("exec {command}")).stdout(Stdio::piped()).spawn().unwrap());
+        let output = BufReader::new(self.servers.last_mut().unwrap().stdout.as_mut().unwrap());
         output.lines().take(lines).map(|line| line.unwrap() + "\n").collect()
+    }
+
+    fn stop_all(&mut self) {
+        while let Some(mut server) = self.servers.pop() {
+            // On SIGTERM, `tally dev up` stops its nodes. `Child::kill` sends SIGKILL.
+            self.run(&format!("kill {}", server.id()));
+            let _ = server.wait();
+        }
+    }
+
+    fn follow(&mut self, page: &str) {
+        for (command, expected) in steps(page) {
+            let is_server = command.starts_with("tally dev up ") || command.starts_with("tally agent ");
+            let output = if is_server { self.start(command, expected.len()) } else { self.run(command) };
+            assert!(
+                output_matches(&expected, &output.lines().map(str::trim_end).collect::<Vec<_>>()),
+                "in {}:\n$ {command}\n{output}\nThe tutorial shows:\n{}",
+                self.dir.path().display(),
+                expected.join("\n")
+            );
+        }
     }
 }
 
@@ -88,31 +117,14 @@ impl Drop for Terminal {
     fn drop(&mut self) {
         // A failed test keeps the nodes' logs.
         self.dir.disable_cleanup(std::thread::panicking());
-        if let Some(mut cluster) = self.cluster.take() {
-            // On SIGTERM, `tally dev up` stops its nodes. `Child::kill` sends SIGKILL.
-            self.run(&format!("kill {}", cluster.id()));
-            let _ = cluster.wait();
-        }
+        self.stop_all();
     }
 }
 
 #[test]
 fn the_tutorials_print_what_their_pages_show() {
-    let mut terminal = Terminal { dir: tempfile::tempdir().unwrap(), cluster: None };
-    File::create(terminal.dir.path().join("variables")).unwrap();
-    for (command, expected) in PAGES.into_iter().flat_map(steps) {
-        let output = if command.starts_with("tally dev up ") {
-            terminal.start_cluster(command, expected.len())
-        } else {
-            terminal.run(command)
-        };
-        assert!(
-            output_matches(&expected, &output.lines().map(str::trim_end).collect::<Vec<_>>()),
-            "in {}:\n$ {command}\n{output}\nThe tutorial shows:\n{}",
-            terminal.dir.path().display(),
-            expected.join("\n")
-        );
-    }
+    let mut terminal = Terminal::new();
+    PAGES.into_iter().for_each(|page| terminal.follow(page));
 }
 
 #[test]

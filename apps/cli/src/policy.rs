@@ -21,6 +21,7 @@ mod simulate;
 mod steps;
 mod test;
 
+pub use fetch::{ActiveBundle, Fetch};
 pub use simulate::simulate_intent;
 
 use std::path::{Path, PathBuf};
@@ -39,10 +40,10 @@ pub enum Policy {
     },
     /// Add clients, nodes and admins to a bundle's roster, or start a cluster's first bundle with them.
     Enrol(enrol::Enrol),
-    /// Download the active bundle and unpack its files.
+    /// Download the active bundle, and unpack its files as a draft with the next version number.
     ///
     /// More than half of the nodes in the profile must have the same active bundle.
-    Fetch(fetch::Fetch),
+    Fetch(Fetch),
     /// Validate a bundle as a node would, and summarize its contents.
     ///
     /// The command also reviews the bundle, as `diff`, `sign` and `propose` do. It runs the test cases, and warns about

@@ -53,7 +53,7 @@ try {
   assert.deepEqual([state, due_ms, admin.errors], ["scheduled", Date.parse(date), []]);
 
   await cluster.tally("policy fetch next");
-  cluster.editFile("next/bundle.toml", (text) => text.replace("version = 2", "version = 4") + NATIVE_ENGINE);
+  cluster.append("next/bundle.toml", NATIVE_ENGINE);
   cluster.append("next/assets.toml", FINER_USDC);
   await cluster.tally("policy sign next --previous next.bundle --key client/admins/alice.key --out 4.bundle");
   await logInAs("bob");

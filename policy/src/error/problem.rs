@@ -505,9 +505,9 @@ pub enum Problem {
     #[error(
         "a policy test case must have exactly one of `transfer`, `spend`, `allowance`, `call`, `typed_data`, \
          `payment`, `message`, `sign_bip137`, `prove_reserves`, `sign_jwt`, \
-         `sign_trial`, `raw`, `opaque`, `create_key`, `import_key`, `retire_key`, `destroy_key`, \
+         `sign_trial`, `raw`, `opaque`, `create_key`, `import_key`, `import_hsm_key`, `retire_key`, `destroy_key`, \
          `refresh_key`, `repair_key`, `reshare_key`, `create_kek`, `change_kek`, `manage_domain`, `unfreeze`, \
-         `forward`, `export` and `update_card`"
+         `wrap`, `tokenize`, `forward`, `export` and `update_card`"
     )]
     CaseNeedsOneAction,
     /// A case's key has fields that do not fit its backing.

@@ -11,10 +11,10 @@ use tally_domain::facts::Facts;
 use tally_domain::key::change::ChangeFacts;
 use tally_domain::key::end::{KeyFacts, KeyRetirement, KeyShape};
 use tally_domain::source::Attestation;
-use tally_domain::token::{CardAmount, CardToken, DomainFacts, ExportFacts, ForwardFacts};
+use tally_domain::token::{CardAmount, CardToken, DomainFacts, ExportFacts, ForwardFacts, TokenFacts};
 use tally_domain::{
-    ClientId, Coded, KekChange, KekNumber, KeyName, NodeName, Reason, RecipientName, RouteName, Scope, Text,
-    UnixMillis, coded,
+    Action, ClientId, Coded, EncryptionContext, KekChange, KekNumber, KeyName, NodeName, Reason, RecipientName,
+    RouteName, Scope, Text, UnixMillis, WrapFacts, WrapKind, coded,
 };
 use tally_policy::internals::decide_ignoring_validity;
 use tally_policy::{
@@ -39,6 +39,7 @@ enum CaseAction {
     Sign(Facts),
     CreateKey(KeyShape),
     ImportKey(tally_domain::KeySpec),
+    ImportHsmKey(tally_domain::ExactHsmKeySpec),
     RetireKey(KeyRetirement, KeyFacts),
     ChangeShares(ChangeFacts),
     CreateKek(NodeName),
@@ -46,6 +47,9 @@ enum CaseAction {
     /// The facts without the token format, and the format.
     ManageDomain(DomainFacts<'static>, String),
     Unfreeze(Scope),
+    /// The encryption context, and the size of the plaintext.
+    Wrap(EncryptionContext, usize),
+    Tokenize,
     UpdateCard(CardToken),
     Forward(RouteName, CardToken, Option<CardAmount>),
     Export(RecipientName, u32),
@@ -99,6 +103,7 @@ impl Case {
             CaseAction::CreateKey(KeyShape::Threshold(spec)) => PolicyAction::CreateKey(spec),
             CaseAction::CreateKey(KeyShape::Hsm(spec)) => PolicyAction::CreateHsmKey(spec),
             CaseAction::ImportKey(spec) => PolicyAction::ImportKey(spec, ""),
+            CaseAction::ImportHsmKey(spec) => PolicyAction::ImportHsmKey(spec, tally_domain::Digest([0; 32])),
             CaseAction::RetireKey(retirement, key) => PolicyAction::RetireKey(*retirement, key),
             CaseAction::ChangeShares(facts) => PolicyAction::ChangeShares(facts),
             CaseAction::CreateKek(home) => PolicyAction::CreateKek(home),
@@ -109,6 +114,16 @@ impl Case {
                 PolicyAction::ManageDomain(DomainFacts { format, ..*facts }, DomainDetail::None)
             }
             CaseAction::Unfreeze(scope) => PolicyAction::Unfreeze(scope, const { &BTreeSet::new() }),
+            CaseAction::Wrap(context, bytes) => PolicyAction::Wrap(WrapFacts {
+                kind: WrapKind::Wrap,
+                context,
+                bytes: *bytes,
+                plaintext: false,
+                version: KekNumber::FIRST,
+            }),
+            CaseAction::Tokenize => {
+                PolicyAction::Token(TokenFacts { action: Action::Tokenize, purpose: "", form: "", rows: 1, token: "" })
+            }
             CaseAction::UpdateCard(token) => PolicyAction::UpdateCard(token),
             CaseAction::Forward(route, token, amount) => {
                 PolicyAction::Forward(ForwardFacts::new(route, token, *amount))

@@ -6,6 +6,7 @@ pub(crate) mod console;
 mod exchange;
 pub(crate) mod files;
 pub(crate) mod init;
+pub mod local;
 mod pids;
 pub(crate) mod ports;
 pub mod processor;

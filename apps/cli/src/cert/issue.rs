@@ -57,7 +57,8 @@ impl Issue {
             Some(cluster) => Authority::create(&self.authority, cluster, DAYS_MAX)?,
             None if self.authority.join(authority::CERT).exists() => Authority::open(&self.authority)?,
             None => {
-                let advice = "correct the path or, for a new cluster, add --new-authority CLUSTER";
+                let advice = "name the directory with ca.pem and ca.key, which for a development cluster is the \
+                     cluster's own; only for a new cluster, add --new-authority CLUSTER";
                 return Err(UsageError(format!("{} contains no CA; {advice}", self.authority.display())).into());
             }
         };

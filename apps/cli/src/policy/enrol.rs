@@ -149,7 +149,10 @@ impl Enrol {
         }
         let sign = match is_first_bundle && !fetch::signed_path(&self.dir).exists() {
             true => steps::sign("add your rules and assets, and sign the bundle", &self.dir, true, "1.bundle"),
-            false => steps::sign("increase `version` in bundle.toml, and sign the bundle", &self.dir, false, "FILE"),
+            false => {
+                let action = "sign the bundle; increase its `version` first, unless you have just fetched it";
+                steps::sign(action, &self.dir, false, "FILE")
+            }
         };
         let json = json!({ "dir": self.dir, "written": !self.dry_run, "cards": enrolled, "admins": admins, "admins_needed": needed });
         Ok(CommandOutput::success(lines.join("\n"), json).next_steps((!self.dry_run).then_some(sign)))

@@ -11,6 +11,7 @@ use tally_cli_support::output::{CommandOutput, UsageError, error_chain, field};
 use tally_client::{Client, Exit};
 use tally_domain::next_step::{Actor, NextStep, shell_quote};
 use tally_policy::Files;
+use tally_policy_tools::Edit;
 
 /// `tally policy fetch`
 #[derive(Debug, clap::Args)]
@@ -20,6 +21,9 @@ pub struct Fetch {
     /// A new file for the signed bundle. Defaults to DIR.bundle.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
+    /// Keep the active bundle's version in bundle.toml, so that DIR is an exact copy of its files.
+    #[arg(long)]
+    keep_version: bool,
 }
 
 /// The maximum distance of a pending bundle's version from the active one. Any one node can report a version, and it
@@ -37,6 +41,11 @@ pub struct ActiveBundle {
 }
 
 impl ActiveBundle {
+    /// The files, with the next version.
+    pub fn draft(&self) -> anyhow::Result<Files> {
+        Ok(Edit::Version { version: self.next_version }.apply(self.files.clone())?)
+    }
+
     /// Writes the signed bundle, and creates the directory with these files.
     pub fn write(&self, files: &Files) -> anyhow::Result<()> {
         disk::create(&self.out, &self.signed, Mode::Public)?;
@@ -49,15 +58,32 @@ pub fn signed_path(dir: &Path) -> PathBuf {
     disk::with_suffix(&dir.components().collect::<PathBuf>(), ".bundle")
 }
 
+/// Whether `dir` is as this command wrote it, so that its `version` is still unused.
+pub fn is_untouched_draft(dir: &Path, files: &Files, version: u64) -> bool {
+    read::load(&signed_path(dir)).is_ok_and(|active| {
+        active.bundle.version() < version
+            && Edit::Version { version }.apply(active.files).is_ok_and(|draft| draft == *files)
+    })
+}
+
 impl Fetch {
     pub fn to(dir: PathBuf) -> Self {
-        Self { dir, out: None }
+        Self { dir, out: None, keep_version: false }
     }
 
     pub async fn run(self, client: &Client) -> anyhow::Result<CommandOutput> {
+        let keep_version = self.keep_version;
         let (output, active) = self.download(client).await?;
-        active.iter().try_for_each(|active| active.write(&active.files))?;
-        Ok(output)
+        let Some(active) = active else { return Ok(output) };
+        if keep_version {
+            active.write(&active.files)?;
+            return Ok(output);
+        }
+        active.write(&active.draft()?)?;
+        let action = format!("edit the draft, which has `version = {}`, and review the change", active.next_version);
+        let review =
+            format!("tally policy sign {} --previous {} --dry-run", shell_quote(&active.dir), shell_quote(&active.out));
+        Ok(output.next_steps([NextStep::new(Actor::Admin, action).command(review)]))
     }
 
     /// Returns the command's output and, if a majority of endpoints agrees, the bundle. Writes nothing.
@@ -120,10 +146,7 @@ impl Fetch {
         let text = format!("wrote version {version} to {file}, and its files to {dir_text}\n{lines}");
         let header = show::header_json(bundle.header(), &bundle.digest().to_string());
         let json = json!({ "bundle": header, "dir": dir, "file": out, "nodes": nodes, "next_version": next_version });
-        let action = format!("edit the files, set `version = {next_version}` in bundle.toml, and review the change");
-        let review = format!("tally policy sign {dir_text} --previous {file} --dry-run");
-        let output =
-            CommandOutput::success(text, json).next_steps([NextStep::new(Actor::Admin, action).command(review)]);
+        let output = CommandOutput::success(text, json);
         Ok((output, Some(ActiveBundle { files: files.clone(), next_version, signed: signed.to_bytes(), dir, out })))
     }
 }

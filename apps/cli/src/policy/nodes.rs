@@ -3,7 +3,7 @@
 //! A node is a name in the roster. A machine is the installation, with its own identity key, that currently has that
 //! name. Replacing a node gives the name to a new machine.
 
-use super::fetch::Fetch;
+use super::fetch::{Fetch, is_untouched_draft};
 use super::{diff, steps};
 use crate::enrolment::{Enrolment, Entry};
 use serde_json::{Value, json};
@@ -73,7 +73,11 @@ impl Nodes {
         let old = bundle::load(&self.dir, &files)?;
         let voting = if let [faulty, restored] = self.voting[..] { Some(Tolerance { faulty, restored }) } else { None };
         let nothing_written_error = |why: &dyn std::fmt::Display| UsageError(format!("nothing was written: {why}"));
-        let version = active.as_ref().map_or(old.version().saturating_add(1), |active| active.next_version);
+        let version = match &active {
+            Some(active) => active.next_version,
+            None if is_untouched_draft(&self.dir, &files, old.version()) => old.version(),
+            None => old.version().saturating_add(1),
+        };
         let files = edit_files(files, version, &self.nodes(old.roster())?, voting, &self.key_lost)
             .map_err(|e| nothing_written_error(&e))?;
         let new = bundle::load(&self.dir, &files).map_err(|e| nothing_written_error(&e))?;

@@ -50,11 +50,12 @@ pub use token::{domain_to_proto, service as token};
 pub use watch::parse_cursor;
 pub use wrap::service as wrap;
 
-use crate::net::caller;
+use crate::features::bundle::newcomers;
+use crate::net::caller::Caller;
 use crate::net::wire::reply;
 use crate::node::Node;
 use tally_domain::key::KeyState;
-use tally_domain::roster::RosterClient;
+use tally_domain::roster::{Roster, RosterClient};
 use tally_domain::{ClientId, KeyName, Reason, Refusal, Tenant};
 use tonic::{Request, Status};
 
@@ -80,12 +81,17 @@ pub const SERVICE_NAMES: [&str; 16] = [
 
 /// Looks up the calling client in the roster of the active bundle.
 fn client<T>(node: &Node, request: &Request<T>) -> Result<RosterClient, Status> {
-    caller::client(request, node.bundle().roster()).cloned().map_err(|r| reply::status(&r))
+    find_client(node, request, node.bundle().roster()).cloned()
 }
 
 /// Like [`client`], without copying the client's keys and groups.
 fn client_id<T>(node: &Node, request: &Request<T>) -> Result<ClientId, Status> {
-    caller::client(request, node.bundle().roster()).map(|client| client.id.clone()).map_err(|r| reply::status(&r))
+    find_client(node, request, node.bundle().roster()).map(|client| client.id.clone())
+}
+
+fn find_client<'a, T>(node: &Node, request: &Request<T>, roster: &'a Roster) -> Result<&'a RosterClient, Status> {
+    let caller = request.extensions().get::<Caller>().ok_or_else(|| refused(Reason::UnknownClient))?;
+    caller.client(roster).ok_or_else(|| reply::status(&newcomers::unknown_client(&node.bundles, caller)))
 }
 
 /// The state reported for a key that is active but frozen.

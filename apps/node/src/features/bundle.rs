@@ -11,6 +11,7 @@ pub mod encode;
 pub mod gossip;
 pub mod leader_bundle;
 mod membership;
+pub mod newcomers;
 mod polls;
 mod position;
 pub mod propose;

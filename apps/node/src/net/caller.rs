@@ -207,15 +207,6 @@ pub fn spki_sha256(certificate: &[u8]) -> Option<String> {
     Some(hex::encode(Sha256::digest(cert.public_key().raw)))
 }
 
-/// Returns the roster entry of the client that sent the request.
-///
-/// # Errors
-/// `UNKNOWN_CLIENT`.
-pub fn client<'a, T>(request: &tonic::Request<T>, roster: &'a Roster) -> Result<&'a RosterClient, Refusal> {
-    let caller = request.extensions().get::<Caller>().ok_or(Reason::UnknownClient)?;
-    caller.client(roster).ok_or_else(|| caller.unknown_caller_error(Reason::UnknownClient))
-}
-
 /// The caller as a node of the roster.
 ///
 /// # Errors

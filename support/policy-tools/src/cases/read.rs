@@ -64,6 +64,7 @@ struct CaseToml {
     opaque: Option<opaque::OpaqueToml>,
     create_key: Option<KeyToml>,
     import_key: Option<KeyToml>,
+    import_hsm_key: Option<KeyToml>,
     retire_key: Option<KeyToml>,
     destroy_key: Option<KeyToml>,
     refresh_key: Option<shares::SharesToml>,
@@ -73,7 +74,9 @@ struct CaseToml {
     change_kek: Option<administration::KekChangeToml>,
     manage_domain: Option<administration::DomainToml>,
     unfreeze: Option<administration::UnfreezeToml>,
-    update_card: Option<cards::UpdateToml>,
+    wrap: Option<WrapToml>,
+    tokenize: Option<cards::OneCardToml>,
+    update_card: Option<cards::OneCardToml>,
     forward: Option<cards::ForwardToml>,
     export: Option<cards::ExportToml>,
     #[serde(default)]
@@ -110,6 +113,12 @@ struct PaymentToml {
 struct MessageFactsToml {
     bytes: u64,
     text: bool,
+}
+
+#[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+struct WrapToml {
+    bytes: usize,
 }
 
 #[derive(serde::Deserialize)]
@@ -234,6 +243,7 @@ impl Reader<'_> {
     fn action(&self, row: &CaseToml) -> Result<CaseAction, BundleError> {
         let mut actions = self.card_actions(row)?;
         actions.extend(self.administrative_actions(row)?);
+        actions.extend(row.wrap.as_ref().map(|wrap| CaseAction::Wrap(Default::default(), wrap.bytes)));
         actions.extend(row.sign_jwt.clone().map(|jwt| CaseAction::Sign(jwt.into_facts())));
         actions.extend(self.statements(row)?.into_iter().map(CaseAction::Sign));
         if let Some(transfer) = &row.transfer {
@@ -272,6 +282,9 @@ impl Reader<'_> {
         }
         if let Some(spec) = &row.import_key {
             actions.push(CaseAction::ImportKey(self.imported_key(spec)?));
+        }
+        if let Some(spec) = &row.import_hsm_key {
+            actions.push(CaseAction::ImportHsmKey(self.imported_hsm_key(spec)?));
         }
         for (retirement, key) in [(KeyRetirement::Retire, &row.retire_key), (KeyRetirement::Destroy, &row.destroy_key)]
         {

@@ -1,6 +1,6 @@
 //! The nodes of a development cluster as child processes.
 
-use super::pids;
+use super::{local, pids};
 use anyhow::{Context as _, bail};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::File;
@@ -14,8 +14,9 @@ use tally_cli_support::output::UsageError;
 use tally_cli_support::programs;
 use tally_client::Client;
 
-/// Timeout for a node to accept calls. It first opens its HSM, its database and its log.
-const START_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout for the nodes to accept calls. It allows for an overloaded machine, because a node that cannot start exits,
+/// which is reported immediately.
+const START_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
 /// Timeout for a graceful stop, after which the node is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -54,7 +55,7 @@ pub fn find_tallyd(given: Option<&Path>) -> anyhow::Result<PathBuf> {
 impl Cluster {
     /// The cluster in a directory; nothing runs yet.
     pub fn open(dir: &Path, tallyd: Option<&Path>) -> anyhow::Result<Self> {
-        Self::with_size(dir, tallyd, (1..).take_while(|i| dir.join(format!("node-{i}/node.toml")).exists()).count())
+        Self::with_size(dir, tallyd, local::node_configs(dir).count())
     }
 
     /// Opens a cluster of `size` nodes, whether or not their directories exist.

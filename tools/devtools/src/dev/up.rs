@@ -1,7 +1,7 @@
 //! `tally dev up`: runs all nodes until told to stop.
 
 use super::cluster::Cluster;
-use super::{console, pids};
+use super::{console, local, pids};
 use anyhow::Context as _;
 use serde_json::json;
 use std::net::TcpListener;
@@ -25,6 +25,11 @@ pub struct Up {
     /// The path of `tallyd`. Defaults to the one next to this program, or else the one on the PATH.
     #[arg(long)]
     tallyd: Option<PathBuf>,
+    /// Shorten the time lock of permissive policy changes, for example to 5s, as `tally service add` needs.
+    ///
+    /// This sets `delay_max` in every node.toml, so it also applies to later starts.
+    #[arg(long, value_name = "DURATION", value_parser = tally_cli_support::input::span)]
+    time_lock: Option<u64>,
 }
 
 impl Up {
@@ -34,6 +39,7 @@ impl Up {
         pids::ensure_down(&self.dir)?;
         let client = profile::client(&self.dir.join(profile::DEFAULT))?;
         ensure_ports_free(&client)?;
+        self.time_lock.into_iter().try_for_each(|ms| local::set_time_lock(&self.dir, ms))?;
         let mut stop = StopSignal::listen()?;
         cluster.start_all()?;
         let starting = Progress::start("starting", None);

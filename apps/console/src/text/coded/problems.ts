@@ -100,7 +100,7 @@ export const problems: Translations = {
   "Problem.MaxOutOfRange":
     "`max` 的小数位数超过该资产的 {decimals} 位，或数值超过上限（2^128 个最小单位）；请减小数值或减少小数位数",
   "Problem.CaseNeedsOneAction":
-    "策略测试用例必须恰好包含以下一项：`transfer`、`spend`、`allowance`、`call`、`typed_data`、`payment`、`message`、`sign_bip137`、`prove_reserves`、`sign_jwt`、`sign_trial`、`raw`、`opaque`、`create_key`、`import_key`、`retire_key`、`destroy_key`、`refresh_key`、`repair_key`、`reshare_key`、`create_kek`、`change_kek`、`manage_domain`、`unfreeze`、`forward`、`export`、`update_card`",
+    "策略测试用例必须恰好包含以下一项：`transfer`、`spend`、`allowance`、`call`、`typed_data`、`payment`、`message`、`sign_bip137`、`prove_reserves`、`sign_jwt`、`sign_trial`、`raw`、`opaque`、`create_key`、`import_key`、`import_hsm_key`、`retire_key`、`destroy_key`、`refresh_key`、`repair_key`、`reshare_key`、`create_kek`、`change_kek`、`manage_domain`、`unfreeze`、`wrap`、`tokenize`、`forward`、`export`、`update_card`",
   "Problem.CaseKeySpec": "`threshold` 类型的密钥需要 `t` 和 `n`，`hsm` 类型的密钥需要 `home`",
   "Problem.HeaderDiffers": "此处的 {what:english} 与签署策略包时的不同；请重新打包并签署",
   "Problem.NoNativeCoin": "链 {chain:code} 有资产，却没有用于支付手续费的原生币；请添加一项不带合约的资产",

@@ -5,6 +5,7 @@ use super::call::label;
 use super::error::RpcError;
 use super::execute::{CallContext, TransactionFormat, execute};
 use super::message::{Body, Item, response as answer_to};
+use crate::features::bundle::newcomers::unknown_client;
 use crate::net::caller::Caller;
 use crate::telemetry::metrics::names;
 use axum::Router;
@@ -97,7 +98,7 @@ async fn discard(mut body: axum::body::Body) {
 /// Looks up the caller in the current roster. Only the endpoint's own client is accepted.
 fn client(endpoint: &Endpoint, caller: &Caller) -> Result<RosterClient, Refusal> {
     let bundle = endpoint.node.bundle();
-    let client = caller.client(bundle.roster()).ok_or_else(|| caller.unknown_caller_error(Reason::UnknownClient))?;
+    let client = caller.client(bundle.roster()).ok_or_else(|| unknown_client(&endpoint.node.bundles, caller))?;
     if client.id == endpoint.config.client { Ok(client.clone()) } else { Err(Reason::Acl.into()) }
 }
 

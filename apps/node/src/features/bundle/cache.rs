@@ -11,13 +11,15 @@ use tally_domain::{Digest, Reason, Refusal};
 use tally_policy::{Bundle, SignedBundle, Trust};
 
 /// The number of bundles that stay loaded although nothing uses them: enough to compare one with its predecessor.
-const RECENT_MAX: usize = 2;
+pub(super) const RECENT_MAX: usize = 2;
 
 /// The bundles in memory.
 #[derive(Default)]
 pub(super) struct LoadedBundles {
     in_use: Mutex<Vec<(Digest, Weak<Bundle>)>>,
     recent: Mutex<VecDeque<Arc<Bundle>>>,
+    /// Held while [`try_load`] loads a bundle.
+    optional_load: Mutex<()>,
 }
 
 impl LoadedBundles {
@@ -31,6 +33,14 @@ impl LoadedBundles {
     fn get(&self, digest: &Digest) -> Option<Arc<Bundle>> {
         self.in_use.lock().iter().filter(|(other, _)| other == digest).find_map(|(_, bundle)| bundle.upgrade())
     }
+}
+
+/// As [`load_stored`], for a caller that can do without the bundle. Only one such load runs at a time.
+pub(super) fn try_load(ctx: &BundleContext, digest: &Digest) -> Option<Arc<Bundle>> {
+    ctx.loaded.get(digest).or_else(|| {
+        let _loading = ctx.loaded.optional_load.try_lock()?;
+        load_stored(ctx, digest).ok()
+    })
 }
 
 /// Loads a stored bundle. Skips the signature check, which was done when the bundle was received.

@@ -28,13 +28,14 @@ pub(super) struct ExportToml {
 
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct UpdateToml {}
+pub(super) struct OneCardToml {}
 
 impl Reader<'_> {
     pub(super) fn card_actions(&self, row: &CaseToml) -> Result<Vec<CaseAction>, BundleError> {
         let internal = |_| self.source.error(&row.name, Problem::Internal { what: "card token" });
         let token = CardToken::parse(TOKEN).map_err(internal)?;
         let mut actions = Vec::from_iter(row.update_card.as_ref().map(|_| CaseAction::UpdateCard(token.clone())));
+        actions.extend(row.tokenize.as_ref().map(|_| CaseAction::Tokenize));
         if let Some(forward) = &row.forward {
             let route = self.source.value(&forward.route, "route name", NAME_FORM, |s| RouteName::parse(s).ok())?;
             if self.bundle.route(&route).is_none() {
