@@ -69,8 +69,8 @@ async fn calls_and_streams_continue_across_an_expiry(cluster: &Cluster) {
     // This client never retries, so no failure is hidden.
     let client = cluster.at(0);
     let expiry = client.certificate_expiry().unwrap();
-    let (report, mut reports) = tokio::sync::mpsc::unbounded_channel();
-    tokio::spawn(client.clone().watch_certificates(move |outcome| report.send(outcome).unwrap()));
+    let (report, mut reports) = tokio::sync::mpsc::channel(1);
+    tokio::spawn(client.clone().watch_certificates(move |outcome| report.try_send(outcome).unwrap()));
 
     let has_requests = Cell::new(false);
     let has_events = Cell::new(false);
