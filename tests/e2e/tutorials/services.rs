@@ -13,7 +13,9 @@ impl Terminal {
     #[track_caller]
     fn expect(&self, command: &str, phrase: &str) {
         let output = self.run(command);
-        assert!(output.contains(phrase), "in {}:\n$ {command}\n{output}", self.dir.path().display());
+        // A denial also names the rule that nearly matched.
+        let is_near_miss = phrase != DENIED && output.contains(DENIED);
+        assert!(output.contains(phrase) && !is_near_miss, "in {}:\n$ {command}\n{output}", self.dir.path().display());
     }
 
     fn json(&self, arguments: &str) -> Value {
@@ -44,10 +46,11 @@ fn five_commands_give_a_signature_and_each_template_permits_only_its_job() {
     tokens_are_restricted(&terminal);
     payments_are_restricted(&mut terminal);
 
-    terminal.add_and_start("ci.build", "--for artifacts");
+    terminal.expect("tally key create code.v1 --backing hsm --scheme rsa-2048-pkcs1 --purpose raw", "PERMITTED");
+    terminal.add_and_start("ci.build", "--for artifacts --key code.v1");
     let digest = "ab".repeat(32);
-    terminal.call("ci.build", "keys/ci.build/sign/digest", &json!({ "digest": digest }), PERMITTED);
-    terminal.expect(&format!("tally sign ci.build --raw-digest {digest} --profile login/profile.toml"), DENIED);
+    terminal.call("ci.build", "keys/code.v1/sign/digest", &json!({ "digest": digest }), PERMITTED);
+    terminal.expect(&format!("tally sign code.v1 --raw-digest {digest} --profile login/profile.toml"), DENIED);
 
     terminal.add_and_start("files", "--for wrap --home node-2");
     terminal.call("files", "keys/files/data-key", &json!({ "context": { "app": "files" } }), PERMITTED);
@@ -85,6 +88,11 @@ fn payments_are_restricted(terminal: &mut Terminal) {
         });
         terminal.call("bills", "keys/bills/sign/evm-transaction", &json!({ "transaction": transaction }), outcome);
     }
+    let cancel = json!({ "transaction": {
+        "chainId": 1, "nonce": 0, "gas": 21000, "maxFeePerGas": "30000000000", "maxPriorityFeePerGas": "2",
+        "to": terminal.json("key address bills")["address"], "value": "0",
+    } });
+    terminal.call("bills", "keys/bills/sign/evm-transaction", &cancel, "\"rule\":\"bills-cancel\"");
     terminal.expect("tally sign bills --evm-tx my-cluster/examples/usdc-250.json --profile bills/profile.toml", DENIED);
 }
 

@@ -40,7 +40,8 @@ pub(super) async fn advance(setup: &Setup<'_>) -> anyhow::Result<Vec<NextStep>> 
     let active = setup.active_bundle().await?;
     let bundle = Bundle::load(&active.files)?;
     if setup.folder.is_enrolled_in(&bundle)? {
-        if bundle.full_rules().iter().all(|rule| rule.text.trim() != setup.spec.rule()) {
+        let template = setup.spec.rule();
+        if !bundle.full_rules().iter().any(|rule| template.starts_with(rule.text.trim())) {
             setup.out.note("the admins have changed or removed the template's rule; see `tally agent --check`");
         }
         return Ok(Vec::new());

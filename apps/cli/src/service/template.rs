@@ -126,7 +126,7 @@ impl Spec {
         }
     }
 
-    /// The Cedar rule.
+    /// The Cedar rule. A paying service gets a second one, with which it can cancel a stuck payment.
     pub fn rule(&self) -> String {
         let name = &self.name;
         let action = match self.template {
@@ -141,7 +141,16 @@ impl Spec {
             format!("principal == Client::\"{name}\", action {action}, resource == {kind}::\"{}\"", self.resource());
         let conditions = self.conditions().join("\n       && ");
         let when = if conditions.is_empty() { conditions } else { format!("\nwhen {{ {conditions} }}") };
-        format!("@id(\"{name}-service\")\npermit ({scope}){when};")
+        let rule = format!("@id(\"{name}-service\")\npermit ({scope}){when};");
+        if self.template != Template::Pay {
+            return rule;
+        }
+        let Payments { chain, fee_limit, .. } = self.payments();
+        format!(
+            "{rule}\n\n@id(\"{name}-cancel\")\npermit ({scope})\n\
+             when {{ context.tx.chain == \"{chain}\" && context.tx.method == \"cancel-nonce\"\n       \
+             && context.tx.fee.lessThanOrEqual(decimal(\"{fee_limit}\")) }};"
+        )
     }
 
     fn conditions(&self) -> Vec<String> {
