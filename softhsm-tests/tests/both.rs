@@ -1,7 +1,7 @@
 //! SoftHSM and Kryoptic in one process.
 #![allow(missing_docs, reason = "tests")]
 
-use tally_softhsm_tests::{Kryoptic, SoftHsm, both, process};
+use tally_softhsm_tests::{Kryoptic, SoftHsm, backups, both, process};
 
 #[test]
 fn each_module_decrypts_and_unwraps_the_output_of_the_other() {
@@ -32,5 +32,21 @@ fn softhsm_works_as_standby_for_kryoptic() {
     process::alone::<Kryoptic>(
         "softhsm_works_as_standby_for_kryoptic",
         both::standby_from_another_vendor_unwraps_the_output_of_the_primary::<Kryoptic, SoftHsm>,
+    );
+}
+
+#[test]
+fn kryoptic_restores_the_signing_keys_of_softhsm() {
+    process::alone::<SoftHsm>(
+        "kryoptic_restores_the_signing_keys_of_softhsm",
+        backups::signing_keys_are_restored_on_another_vendors_hsm::<SoftHsm, Kryoptic>,
+    );
+}
+
+#[test]
+fn softhsm_restores_the_signing_keys_of_kryoptic() {
+    process::alone::<Kryoptic>(
+        "softhsm_restores_the_signing_keys_of_kryoptic",
+        backups::signing_keys_are_restored_on_another_vendors_hsm::<Kryoptic, SoftHsm>,
     );
 }

@@ -5,15 +5,17 @@ mod san;
 
 use super::public::unknown_scheme;
 use crate::intents::IntentStore;
+use anyhow::Context as _;
 use serde_json::json;
 use tally_cli_support::crosscheck;
+use tally_cli_support::ecdsa_der;
 use tally_cli_support::input;
 use tally_cli_support::output::{CommandOutput, UsageError};
 use tally_client::{Client, ClientError, ExactBacking, ExactKeyDetails, RequestParams};
 use tally_domain::algorithm::{Algorithm, Curve, Padding};
 use tally_domain::{ExactHsmScheme, ExactPurpose, HsmPublicKey, KeyName, Purpose, RequestId};
 use x509_cert::attr::Attributes;
-use x509_cert::der::asn1::{Any, BitString, ObjectIdentifier, Uint};
+use x509_cert::der::asn1::{Any, BitString, ObjectIdentifier};
 use x509_cert::der::pem::LineEnding;
 use x509_cert::der::{Decode as _, Encode as _, EncodePem as _};
 use x509_cert::ext::ToExtension as _;
@@ -133,19 +135,14 @@ fn explain_binary(mut error: ClientError) -> ClientError {
 
 /// Assembles the certificate signing request from its content and the key's signature.
 fn request(info: CertReqInfo, scheme: ExactHsmScheme, signature: &[u8]) -> anyhow::Result<CertReq> {
+    let der = || ecdsa_der::encode(signature).context("the signature is not r and s");
     let (oid, parameters, signature) = match scheme.algorithm() {
-        Algorithm::Ecdsa(Curve::P256 | Curve::Secp256k1) => (ECDSA_SHA256, None, ecdsa_der(signature)?),
-        Algorithm::Ecdsa(Curve::P384) => (ECDSA_SHA384, None, ecdsa_der(signature)?),
+        Algorithm::Ecdsa(Curve::P256 | Curve::Secp256k1) => (ECDSA_SHA256, None, der()?),
+        Algorithm::Ecdsa(Curve::P384) => (ECDSA_SHA384, None, der()?),
         Algorithm::Ed25519 => (ED25519, None, signature.to_vec()),
         Algorithm::Rsa(_, Padding::Pss) => (RSA_PSS, Some(Any::from_der(&PSS_PARAMS)?), signature.to_vec()),
         Algorithm::Rsa(_, Padding::Pkcs1) => (RSA_PKCS1_SHA256, Some(Any::null()), signature.to_vec()),
     };
     let algorithm = AlgorithmIdentifier { oid, parameters };
     Ok(CertReq { info, algorithm, signature: BitString::from_bytes(&signature)? })
-}
-
-/// `SEQUENCE { INTEGER r, INTEGER s }` (RFC 5480).
-fn ecdsa_der(signature: &[u8]) -> anyhow::Result<Vec<u8>> {
-    let (r, s) = signature.split_at(signature.len() / 2);
-    Ok(vec![Uint::new(r)?, Uint::new(s)?].to_der()?)
 }

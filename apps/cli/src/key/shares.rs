@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use tally_cli_support::input;
 use tally_cli_support::output::{CommandOutput, Printer, Progress, UsageError, field};
 use tally_cli_support::profile::ProfileArg;
-use tally_client::{Client, ClientError, KeyBacking, NewShares, RequestParams};
+use tally_client::{Client, ClientError, ExactBacking, NewShares, RequestParams};
 use tally_domain::key::change::{Holders, ShareChange, ShareChangeParams, join_names};
 use tally_domain::next_step::{Actor, NextStep};
 use tally_domain::{Intent, KeyName, NodeName, Reason, RequestId};
@@ -107,7 +107,8 @@ impl Shares {
 
     async fn plan(&self, client: &Client, store: &IntentStore, change: ShareChange) -> anyhow::Result<Plan> {
         let key = self.name.clone();
-        let KeyBacking::Threshold { threshold, epoch, participants, .. } = client.key(&key).await?.backing else {
+        let ExactBacking::Threshold { threshold, epoch, participants, .. } = client.exact_key(&key).await?.key.backing
+        else {
             return Err(UsageError(format!("{key} is in one node's HSM and has no shares")).into());
         };
         // A retried request keeps its original epoch, even if it has completed in the meantime.

@@ -444,7 +444,7 @@ pub struct SignatureBody {
     /// The derivation path of the child key that signed. Empty for the key itself.
     #[prost(uint32, repeated, tag = "1")]
     pub path: ::prost::alloc::vec::Vec<u32>,
-    /// ECDSA: r and s in 64 bytes, with low s. Ed25519 and BIP-340: 64 bytes. RSA: 384 bytes.
+    /// ECDSA: r and s in 64 bytes (P-384: 96), with low s. Ed25519 and BIP-340: 64 bytes. RSA: as long as the modulus.
     #[prost(bytes = "vec", tag = "2")]
     pub signature: ::prost::alloc::vec::Vec<u8>,
     /// The public key that verifies the signature: 33 compressed bytes for threshold ECDSA, 32 bytes for threshold Ed25519
