@@ -16,7 +16,7 @@ use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHan
 use cryptoki::session::Session;
 use std::time::Instant;
 use tally_domain::ExactHsmScheme;
-use tally_ports::hsm::{HsmError, IndexKeyId, KekId, ObjectId, SealingKeyId, VaultKey};
+use tally_ports::hsm::{HsmError, IndexKeyId, KekId, ObjectId, OneTimeKeyId, SealingKeyId, VaultKey};
 
 pub const IDENTITY_LABEL: &str = "tally-identity";
 const SEALING_LABEL: &str = "tally-sealing";
@@ -24,6 +24,7 @@ const KEK_LABEL: &str = "tally-kek";
 const TRANSFER_LABEL: &str = "tally-transfer";
 const WRAPPING_LABEL: &str = "tally-kek-w";
 const INDEX_LABEL: &str = "tally-index";
+pub const ONE_TIME_LABEL: &str = "tally-one-time";
 
 /// `CKA_ID` of the identity key. A node has exactly one. A private key with this ID but another label is rejected.
 pub const IDENTITY_ID: [u8; 16] = *b"tally-identity-1";
@@ -33,6 +34,9 @@ const TRANSFER_ID: [u8; 16] = *b"tally-transfer-1";
 
 /// AES-256.
 pub const SECRET_KEY_BYTES: u64 = 32;
+
+/// Matches the strength of AES-128 (NIST SP 800-57). No known HSM rejects this size.
+const TRANSPORT_RSA_BITS: u64 = 3072;
 
 /// The settings that determine the attributes of keys in one HSM.
 #[derive(Clone, Copy)]
@@ -58,6 +62,8 @@ pub enum Key {
     Signing(ObjectId, ExactHsmScheme),
     /// Serves a token domain.
     Vault(VaultKey),
+    /// Unwraps one signing key that is imported.
+    OneTime(OneTimeKeyId),
 }
 
 impl Key {
@@ -71,12 +77,13 @@ impl Key {
             Self::Signing(id, scheme) => format!("{scheme} signing key {}", hex(&id.0)),
             Self::Vault(VaultKey::Wrapping(id)) => format!("KEK-W {}", hex(&id.0)),
             Self::Vault(VaultKey::Index(id)) => format!("blind-index key {}", hex(&id.0)),
+            Self::OneTime(id) => format!("one-time key {}", hex(&id.0)),
         }
     }
 
     fn class(self) -> ObjectClass {
         match self {
-            Self::Identity | Self::Signing(..) => ObjectClass::PRIVATE_KEY,
+            Self::Identity | Self::Signing(..) | Self::OneTime(_) => ObjectClass::PRIVATE_KEY,
             Self::Sealing(_) | Self::Kek(_) | Self::Transfer | Self::Vault(_) => ObjectClass::SECRET_KEY,
         }
     }
@@ -90,6 +97,7 @@ impl Key {
             Self::Signing(id, _) => id.0.to_vec(),
             Self::Vault(VaultKey::Wrapping(id)) => id.0.to_vec(),
             Self::Vault(VaultKey::Index(id)) => id.0.to_vec(),
+            Self::OneTime(id) => id.0.to_vec(),
         })
     }
 
@@ -116,8 +124,12 @@ impl Key {
             Self::Vault(VaultKey::Index(_)) => {
                 (INDEX_LABEL, KeyType::GENERIC_SECRET, MechanismType::SHA256_HMAC, hmac_usage())
             }
+            Self::OneTime(_) => {
+                let usage = vec![Attribute::Sign(false), Attribute::SignRecover(false), Attribute::Decrypt(false)];
+                (ONE_TIME_LABEL, KeyType::RSA, MechanismType::RSA_PKCS_OAEP, usage)
+            }
         };
-        let can_unwrap = matches!(self, Self::Transfer | Self::Vault(VaultKey::Wrapping(_)));
+        let can_unwrap = matches!(self, Self::Transfer | Self::OneTime(_) | Self::Vault(VaultKey::Wrapping(_)));
         let common = [
             Attribute::Class(self.class()),
             Attribute::KeyType(key_type),
@@ -177,10 +189,29 @@ pub fn generate(session: &Session, key: Key, rules: KeyRules) -> Result<(), Faul
             };
             session.generate_key(&mechanism, &template)?
         }
+        Key::OneTime(_) => {
+            let template = rules.templates.adapt(key.attributes());
+            let (public, private) =
+                session.generate_key_pair(&Mechanism::RsaPkcsKeyPairGen, &transport_public_template(), &template)?;
+            session.destroy_object(public)?;
+            private
+        }
         // A transfer key is never generated in place: see `worker_session::transfer`.
         Key::Transfer => return Err(Fault::bad_result("C_GenerateKey", "a transfer key")),
     };
     verify_or_destroy(session, key, created, rules)
+}
+
+/// Template for the public half of an RSA key under which the HSM receives another key. It does not outlive its session.
+pub fn transport_public_template() -> Vec<Attribute> {
+    vec![
+        Attribute::Token(false),
+        Attribute::Wrap(true),
+        Attribute::Encrypt(false),
+        Attribute::Verify(false),
+        Attribute::ModulusBits(TRANSPORT_RSA_BITS.into()),
+        Attribute::PublicExponent(signing_keys::RSA_EXPONENT.to_vec()),
+    ]
 }
 
 /// The number of retries, and the pause between them, when looking up a new key. Together they fit in half of the
@@ -268,6 +299,8 @@ fn identify(class: ObjectClass, attributes: &[Attribute]) -> Option<Key> {
         recognize(id, attributes)
     } else if *id == IDENTITY_ID {
         Some(Key::Identity)
+    } else if attributes.contains(&Attribute::Label(ONE_TIME_LABEL.into())) {
+        Some(Key::OneTime(OneTimeKeyId(id.try_into().ok()?)))
     } else {
         signing_keys::recognize(attributes)
     }

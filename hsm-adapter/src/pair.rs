@@ -8,6 +8,7 @@
 //! copied from the primary to the standby.
 
 mod backup;
+mod import;
 mod vault;
 
 use crate::config::{Config, Role};

@@ -4,6 +4,7 @@
 //! exclusive for finding, creating or destroying them.
 
 mod backup;
+mod import;
 mod kek;
 mod lookup;
 pub mod seal;
@@ -368,7 +369,9 @@ impl WorkerSession {
                 // Key pairs need no test here. The code that creates them verifies a signature with the public key
                 // afterwards.
                 Key::Vault(vault_key) => self.test_vault_key(session, vault_key, found),
-                Key::Sealing(_) | Key::Kek(_) | Key::Transfer | Key::Signing(..) | Key::Identity => Ok(()),
+                Key::Sealing(_) | Key::Kek(_) | Key::Transfer | Key::Signing(..) | Key::Identity | Key::OneTime(_) => {
+                    Ok(())
+                }
             }
         });
         test_session.close(self.shared.token.module);

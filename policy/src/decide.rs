@@ -237,6 +237,7 @@ fn by_rules(bundle: &Bundle, request: &DecisionRequest<'_>, approvals: &Approval
         PolicyAction::CreateKey(spec) => evaluator.evaluate("create_key", spec_record(spec)),
         PolicyAction::ImportKey(spec, _) => evaluator.evaluate("import_key", spec_record(spec)),
         PolicyAction::CreateHsmKey(spec) => evaluator.evaluate("create_key", hsm_spec_record(spec)),
+        PolicyAction::ImportHsmKey(spec, _) => evaluator.evaluate("import_hsm_key", hsm_spec_record(spec)),
         PolicyAction::RetireKey(retirement, key) => {
             evaluator.evaluate(retirement.action().as_str(), key_record(&key.shape))
         }

@@ -8,7 +8,8 @@ use tally_domain::key::change::ChangeFacts;
 use tally_domain::key::end::{KeyFacts, KeyRetirement};
 use tally_domain::token::{Brand, CardToken, DomainFacts, ExportFacts, ForwardFacts, Reuse, TokenFacts};
 use tally_domain::{
-    ClientId, ExactHsmKeySpec, FreezeName, Intent, KekChange, KekNumber, KeyName, KeySpec, NodeName, Scope, WrapFacts,
+    ClientId, Digest, ExactHsmKeySpec, FreezeName, Intent, KekChange, KekNumber, KeyName, KeySpec, NodeName, Scope,
+    WrapFacts,
 };
 
 /// The input to a decision: the client, the key and the action.
@@ -35,6 +36,8 @@ pub enum PolicyAction<'a> {
     ImportKey(&'a KeySpec, &'a str),
     /// Create an HSM key with this specification.
     CreateHsmKey(&'a ExactHsmKeySpec),
+    /// Import an HSM key with this specification. The digest is the public key's fingerprint, which only approvers see.
+    ImportHsmKey(&'a ExactHsmKeySpec, Digest),
     /// Retire or destroy this key.
     RetireKey(KeyRetirement, &'a KeyFacts),
     /// Make new shares of this key.

@@ -147,6 +147,12 @@ fn request_text(bundle: &Bundle, layout: Layout, request: &DecisionRequest<'_>) 
         }
         PolicyAction::ImportKey(_, wallet) => format!("client {client} asks to import key {key}\n{wallet}"),
         PolicyAction::CreateHsmKey(spec) => format!("client {client} asks to create key {key}\n{spec}"),
+        PolicyAction::ImportHsmKey(spec, fingerprint) => {
+            format!(
+                "client {client} asks to import key {key}\n{spec}\nfingerprint of the public key: {fingerprint}\n\
+             the key has existed outside the cluster; any copy of it can sign without the policy"
+            )
+        }
         PolicyAction::RetireKey(retirement, facts) => {
             format!("client {client} asks to {} key {key}\n{facts}\n{}", retirement.as_str(), retirement.consequence())
         }

@@ -8,7 +8,9 @@ use crate::operation::Operation;
 use crate::tokens::PlannedDomainChange;
 use tally_domain::freeze::UnfreezeSpec;
 use tally_domain::roster::Roster;
-use tally_domain::{Action, Digest, Intent, KekChange, KekNumber, KekSpec, KeySpec, Material, Reason, Refusal};
+use tally_domain::{
+    Action, ActionKind, Digest, Intent, KekChange, KekNumber, KekSpec, KeySpec, Material, Reason, Refusal,
+};
 use tally_policy::{Bundle, PolicyAction};
 use tally_tokenization::{DomainChange, DomainSpec};
 
@@ -43,6 +45,9 @@ impl AdminRequest {
     /// `MALFORMED`, `PARAMETER_RANGE`, `KEY_PURPOSE`; `KEY_NOT_FOUND` or `TOKEN_DOMAIN_NOT_FOUND`, also for another
     /// tenant's key.
     pub fn read(intent: &Intent, state: AdminState<'_>, roster: &Roster) -> Result<Self, Refusal> {
+        if intent.action_kind() == ActionKind::ImportHsmKey {
+            return requested_key(intent, roster).map(Self::CreateInHsm);
+        }
         let content = intent.order(intent.action)?;
         let is_own_key = state.key.tenant() == Some(&intent.tenant);
         let material = match state.key {

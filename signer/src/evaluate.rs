@@ -6,7 +6,7 @@ pub use crate::key_view::KeyView;
 use crate::administration::{AdminRequest, AdminState};
 use crate::client_text::{client_text, explain_denial};
 use crate::exclusion_key::exclusion_key;
-use crate::hsm_key::RequestedKey;
+use crate::hsm_key::{RequestedKey, requested_key};
 use crate::import::ImportKey;
 use crate::operation::Operation as _;
 use crate::retirement::RetirementRequest;
@@ -101,6 +101,11 @@ pub fn evaluate(
             let malformed = || Refusal::new(Reason::Malformed).with("field", "content");
             let requested =
                 RequestedKey::Signing(ExactHsmKeySpec::from_bytes(&intent.content).map_err(|_| malformed())?);
+            requested.check_edition(bundle)?;
+            evaluate_as(requested.policy_action())
+        }
+        ActionKind::ImportHsmKey => {
+            let requested = requested_key(intent, bundle.roster())?;
             requested.check_edition(bundle)?;
             evaluate_as(requested.policy_action())
         }

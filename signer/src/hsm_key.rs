@@ -1,6 +1,6 @@
-//! Creation of a signing key or KEK in an HSM. The home node admits the intent, its HSM generates the key, and a
-//! majority of nodes registers the key's name. A node registers a name only once, so two keys with the same name are
-//! never both active.
+//! Creation of a signing key or KEK in an HSM. The home node admits the intent, its HSM generates or unwraps the key,
+//! and a majority of nodes registers the key's name. A node registers a name only once, so two keys with the same name
+//! are never both active.
 
 use crate::boot::BootIdentity;
 use crate::freeze_ledger::Freezes;
@@ -14,10 +14,11 @@ use prost::Message as _;
 use tally_audit::event::EventBody;
 use tally_domain::boot::SignedMessage;
 use tally_domain::hsm_key::HsmKeyCertificate;
+use tally_domain::key::import::HsmImportParams;
 use tally_domain::roster::Roster;
 use tally_domain::{
-    Action, Digest, ExactHsmKeySpec, ExactPurpose, ExactReason, HsmKeyRecord, Intent, KekSpec, Material, NodeName,
-    Reason, Refusal, UnixMillis,
+    Action, ActionKind, Digest, Edition, ExactHsmKeySpec, ExactPurpose, ExactReason, HsmKeyRecord, Intent, KekSpec,
+    Material, NodeName, Reason, Refusal, UnixMillis,
 };
 use tally_policy::{Bundle, PolicyAction};
 use tally_ports::hsm::ObjectId;
@@ -29,6 +30,8 @@ use tally_tokenization::spec::{BadSpec, Checked, DomainSpec};
 pub enum RequestedKey {
     /// A key that signs.
     Signing(ExactHsmKeySpec),
+    /// An existing key that signs.
+    Imported(Box<HsmImportParams>),
     /// A key that wraps.
     Kek {
         /// The node whose HSM will hold the key.
@@ -43,6 +46,7 @@ impl RequestedKey {
     pub fn home(&self) -> &NodeName {
         match self {
             Self::Signing(spec) => &spec.home,
+            Self::Imported(params) => &params.spec.home,
             Self::Kek { home } => home,
             Self::TokenDomain(checked_spec) => &checked_spec.spec().home,
         }
@@ -51,6 +55,7 @@ impl RequestedKey {
     fn purpose(&self) -> ExactPurpose {
         match self {
             Self::Signing(spec) => spec.purpose,
+            Self::Imported(params) => params.spec.purpose,
             Self::Kek { .. } => ExactPurpose::Wrap,
             Self::TokenDomain(_) => ExactPurpose::Tokenize,
         }
@@ -64,6 +69,7 @@ impl RequestedKey {
                 let refusal = Refusal::from(ExactReason::EDITION_TOO_OLD).with("edition", spec.since().to_string());
                 Err(refusal.with("detail", detail))
             }
+            Self::Imported(params) => check_import_edition(&params.spec, bundle),
             Self::Signing(_) | Self::Kek { .. } | Self::TokenDomain(_) => Ok(()),
         }
     }
@@ -74,6 +80,8 @@ impl RequestedKey {
             return false;
         }
         match (self, &record.material) {
+            (Self::Imported(params), _) => params.describes(record),
+            _ if record.imported => false,
             (Self::Signing(spec), Material::Signing(public_key)) => spec.scheme == public_key.scheme(),
             (Self::Kek { .. }, Material::Kek { .. }) => true,
             (Self::TokenDomain(checked_spec), Material::Tokens { spec }) => {
@@ -90,6 +98,7 @@ impl Operation for RequestedKey {
     fn policy_action(&self) -> PolicyAction<'_> {
         match self {
             Self::Signing(spec) => PolicyAction::CreateHsmKey(spec),
+            Self::Imported(params) => PolicyAction::ImportHsmKey(&params.spec, params.fingerprint()),
             Self::Kek { home } => PolicyAction::CreateKek(home),
             Self::TokenDomain(checked_spec) => tokens::creation(checked_spec.spec()),
         }
@@ -98,6 +107,7 @@ impl Operation for RequestedKey {
     fn summary(&self, intent: &Intent, _: &Bundle) -> String {
         match self {
             Self::Signing(spec) => format!("create {spec}"),
+            Self::Imported(params) => format!("import {}", params.spec),
             Self::Kek { .. } => wrap::describe(intent).unwrap_or_default(),
             Self::TokenDomain(_) => tokens::describe(intent).unwrap_or_default(),
         }
@@ -124,6 +134,7 @@ impl ClearedPermit<RequestedKey> {
             purpose: self.operation().purpose(),
             home: self.operation().home().clone(),
             material,
+            imported: matches!(self.operation(), RequestedKey::Imported(_)),
         };
         if self.operation().matches(&record) { Ok(record) } else { Err(Reason::Hsm.into()) }
     }
@@ -137,6 +148,9 @@ pub fn requested_key(intent: &Intent, roster: &Roster) -> Result<RequestedKey, R
     let range_error = |detail: String| Refusal::new(Reason::ParameterRange).with("detail", detail);
     let params = || intent.order(intent.action);
     let requested_key = match intent.action {
+        Action::CreateHsmKey if intent.action_kind() == ActionKind::ImportHsmKey => {
+            RequestedKey::Imported(Box::new(HsmImportParams::read(intent)?))
+        }
         Action::CreateHsmKey => RequestedKey::Signing(
             ExactHsmKeySpec::from_bytes(params()?)
                 .map_err(|e| range_error(format!("the HSM key specification is invalid: {e}")))?,
@@ -159,6 +173,15 @@ pub fn requested_key(intent: &Intent, roster: &Roster) -> Result<RequestedKey, R
         return Err(Reason::KeyPurpose.into());
     }
     Ok(requested_key)
+}
+
+/// Nodes of 0.3.0 cannot read the record of an imported HSM key.
+pub(crate) fn check_import_edition(spec: &ExactHsmKeySpec, bundle: &Bundle) -> Result<(), Refusal> {
+    let needed = spec.since().max(Edition::Four);
+    if bundle.edition() < needed {
+        return Err(Refusal::from(ExactReason::EDITION_TOO_OLD).with("edition", needed.to_string()));
+    }
+    Ok(())
 }
 
 /// Reads and checks the specification of a token domain: it must name the intent's own tenant and key.

@@ -4,16 +4,19 @@
 mod duplicates;
 mod wallet_text;
 
-pub use duplicates::check_not_held;
+pub use duplicates::{check_hsm_key_not_held, check_not_held};
 
 use crate::denial::permitting_rule;
 use crate::freeze_ledger::Freezes;
+use crate::hsm_key::check_import_edition;
+use crate::hsm_sign::check_is_home;
 use crate::intent::{VerifiedIntent, check_bundle_version, check_sign_times};
 use crate::operation::Operation;
 use crate::request::Permit;
-use tally_domain::key::import::{ImportParams, ImportTarget};
+use tally_domain::key::import::{HsmImportTarget, ImportParams, ImportTarget};
 use tally_domain::{
-    ClientId, Edition, ExactReason, Intent, KeyName, KeySpec, NodeName, Reason, Refusal, SecretBytes, UnixMillis,
+    ClientId, Digest, Edition, ExactReason, Intent, KeyName, KeySpec, NodeName, Reason, Refusal, SecretBytes,
+    UnixMillis,
 };
 use tally_mpc::import::DealtShare;
 use tally_policy::{Attestations, Bundle, Decision, DecisionRequest, PolicyAction, approval_text, decide};
@@ -126,6 +129,35 @@ pub fn dry_run(client: &ClientId, params: &ImportParams, bundle: &Bundle, now: U
     Ok(DryRun { needs_approval: needs_approval(&request, bundle, now)?, summary: approval_text(bundle, &request).text })
 }
 
+/// Like [`dry_run`], for the import of an HSM key at its home node. Rules do not see the fingerprint, so the decision
+/// can be made before it is known.
+///
+/// # Errors
+/// `EDITION_TOO_OLD`, `IMPORT_INVALID`, `PARAMETER_RANGE`, `HOME_NODE`, `POLICY_DENIED`.
+pub fn hsm_dry_run(
+    client: &ClientId,
+    target: &HsmImportTarget,
+    fingerprint: Option<Digest>,
+    me: &NodeName,
+    bundle: &Bundle,
+    now: UnixMillis,
+) -> Result<DryRun, Refusal> {
+    let HsmImportTarget { cluster, tenant, name, spec } = target;
+    let roster = bundle.roster();
+    check_import_edition(spec, bundle)?;
+    if *cluster != roster.cluster || roster.client(client).is_none_or(|client| client.tenant != *tenant) {
+        return Err(invalid("the file is for another cluster or tenant"));
+    }
+    if roster.node(&spec.home).is_none() {
+        let detail = format!("the roster has no node `{}` to be the key's home node", spec.home);
+        return Err(Refusal::new(Reason::ParameterRange).with("detail", detail));
+    }
+    check_is_home(&spec.home, me, roster)?;
+    let action = PolicyAction::ImportHsmKey(spec, fingerprint.unwrap_or(Digest([0; 32])));
+    let request = DecisionRequest { client, key: name, action, attestations: Attestations::Assumed(&[]) };
+    Ok(DryRun { needs_approval: needs_approval(&request, bundle, now)?, summary: approval_text(bundle, &request).text })
+}
+
 /// Checks the public shares, and this node's decrypted share.
 ///
 /// # Errors
@@ -134,7 +166,7 @@ pub fn check_share(params: &ImportParams, me: &NodeName, scalar: &SecretBytes) -
     DealtShare::new(params, me, scalar).map_err(|error| invalid(&error.to_string()).with("holder", me.as_str()))
 }
 
-/// The error for a split file that fails a check.
+/// The error for a split file or a wrapped key file that fails a check.
 pub fn invalid(detail: &str) -> Refusal {
     Refusal::from(ExactReason::IMPORT_INVALID).with("detail", detail)
 }

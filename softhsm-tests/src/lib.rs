@@ -153,6 +153,7 @@ macro_rules! suite {
             secret_keys_are_restored_from_backups_on_both_hsms
             signing_key_is_restored_on_another_hsm_or_reported_as_not_exportable
             failed_creation_leaves_no_extractable_key
+            imported_key_is_tested_stored_and_restored_like_a_generated_one
         );
         $crate::suite!($kind, pair_faults:
             every_transfer_fault_gives_a_typed_error_and_recovers

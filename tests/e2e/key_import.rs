@@ -61,7 +61,7 @@ async fn import(client: &Client, file: &SplitFile) -> Result<CreatedKey, ClientE
 }
 
 #[track_caller]
-fn assert_refused<T: std::fmt::Debug>(
+pub fn assert_refused<T: std::fmt::Debug>(
     outcome: Result<T, ClientError>,
     exact: ExactReason,
     (fact, value): (&str, &str),

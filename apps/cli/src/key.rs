@@ -4,6 +4,7 @@ mod addresses;
 mod ceremony;
 mod create;
 mod csr;
+mod hsm_import;
 mod import;
 mod public;
 mod retirement;
@@ -21,7 +22,7 @@ use shares::Shares;
 use tally_cli_support::input;
 use tally_cli_support::output::{CommandOutput, Printer};
 use tally_cli_support::profile::ProfileArg;
-use tally_client::KeyBacking;
+use tally_client::ExactBacking;
 use tally_domain::key::change::ShareChange;
 use tally_domain::key::end::KeyRetirement;
 use tally_domain::{DerivationPath, KeyName, NodeName};
@@ -34,16 +35,20 @@ pub enum Key {
     /// A threshold key is created by distributed key generation, so no node ever has the whole key. An HSM key is
     /// created in the HSM of one node.
     Create(Create),
-    /// Start the import of an existing wallet: collect a one-time encryption key from every signer.
+    /// Start the import of an existing wallet or signing key: collect one-time encryption keys.
     ///
-    /// The command writes a request file for `tally-recover split`, which runs offline. The nodes keep their one-time
-    /// keys in memory, for 14 days at most. Importing needs bundle edition 3 and a rule for the action `import_key`.
+    /// For a wallet, the command writes a request file for `tally-recover split`, which runs offline. Every signer keeps
+    /// a one-time key in memory, for 14 days at most. This needs bundle edition 3 and a rule for the action `import_key`.
+    ///
+    /// With `--backing hsm`, the file is for `tally-recover wrap`, and the one-time key is in the home node's HSM. This
+    /// needs bundle edition 4 and a rule for the action `import_hsm_key`.
     ImportRequest(import::ImportRequest),
-    /// Import a wallet that `tally-recover split` has split.
+    /// Import a wallet that `tally-recover split` has split, or a key that `tally-recover wrap` has wrapped.
     ///
-    /// Each signer decrypts and checks its own share, and the signers immediately replace these shares with new ones.
-    /// No node ever has the whole key. The key is shown as imported permanently, because earlier copies of it can
-    /// still sign.
+    /// For a wallet, each signer decrypts and checks its own share, and the signers immediately replace these shares
+    /// with new ones. No node ever has the whole key. A wrapped key is unwrapped in its home node's HSM.
+    ///
+    /// The key is shown as imported permanently, because earlier copies of it can still sign.
     Import(import::Import),
     /// List all keys.
     List,
@@ -153,14 +158,14 @@ impl Key {
             Self::Create(create) => create.run(&client, &IntentStore::for_profile(profile.path()?)).await,
             Self::ImportRequest(request) => request.run(&client, out).await,
             Self::Import(import) => import.run(&client, &IntentStore::for_profile(profile.path()?), out).await,
-            Self::List => Ok(show::list(&client.all_key_details().await?)),
+            Self::List => Ok(show::list(&client.exact_keys().await?)),
             Self::Show { name } => {
-                let details = client.key_details(&name).await?;
+                let details = client.exact_key(&name).await?;
                 let key = &details.key;
                 let freezes = if key.state == "frozen" { client.freezes().await? } else { Vec::new() };
                 let signers = match key.backing {
-                    KeyBacking::Threshold { .. } => fetch_signer_health(&client, &name).await,
-                    KeyBacking::Hsm { .. } | KeyBacking::Kek { .. } => None,
+                    ExactBacking::Threshold { .. } => fetch_signer_health(&client, &name).await,
+                    _ => None,
                 };
                 Ok(show::details(&details, &freezes, signers.as_ref()))
             }

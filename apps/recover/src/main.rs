@@ -2,7 +2,7 @@
 //!
 //! Does: generates a node's recovery key, decrypts and checks backups, rehearses a recovery, and lets a new machine
 //! decrypt a backup directory. As a last resort, it combines t shares into a key for another wallet. It also decrypts
-//! archived audit logs, and splits another wallet's key for an import.
+//! archived audit logs, and splits or wraps an existing key for an import.
 //!
 //! Does not: open a socket, or need a node. It takes no secret as an argument and prints none.
 
@@ -21,6 +21,7 @@ mod output;
 mod split;
 mod verify;
 mod wallet;
+mod wrap;
 
 use anyhow::Context as _;
 use clap::{CommandFactory as _, Parser, Subcommand};
@@ -30,7 +31,7 @@ use std::process::ExitCode;
 use std::time::{SystemTime, UNIX_EPOCH};
 use tally_domain::UnixMillis;
 
-/// Generate recovery keys, decrypt backups, and split wallets for an import. Run this program on a machine with no
+/// Generate recovery keys, decrypt backups, and prepare keys for an import. Run this program on a machine with no
 /// network and no swap.
 #[derive(Debug, Parser)]
 #[command(name = "tally-recover", version, arg_required_else_help = true)]
@@ -67,6 +68,10 @@ enum Command {
     /// Old copies of the key stay valid. Unless the wallet's addresses must be kept, create a new key and send the funds
     /// to it instead.
     Split(split::Split),
+    /// Wrap a signing key from a PEM or PKCS#12 file for one node's HSM, for `tally key import`.
+    ///
+    /// Old copies of the key stay valid, and the node's operator is trusted with it.
+    Wrap(wrap::Wrap),
     /// Sign a message with an exported Ed25519 key.
     ///
     /// Wallets cannot import such a key, because it has no seed.
@@ -101,6 +106,7 @@ fn run(command: Command) -> anyhow::Result<CommandOutput> {
         Command::Grant(grant) => grant.run(),
         Command::Export(export) => export.run(),
         Command::Split(split) => split.run(),
+        Command::Wrap(wrap) => wrap.run(),
         Command::Archive(archive) => archive.run(),
         Command::AddRecipient(add) => add.run(),
         Command::Sign(sign) => sign.run(),

@@ -1,7 +1,7 @@
 //! `split`: the offline half of importing a wallet. It finds the key that has the expected address, splits it, and
 //! encrypts each share to the one-time key of one node.
 
-mod input;
+pub mod input;
 
 use crate::output::{CommandOutput, check_new, progress};
 use anyhow::{Context as _, ensure};

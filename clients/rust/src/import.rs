@@ -13,11 +13,11 @@ use tally_domain::{KeyName, KeySpec, NodeName, Reason};
 use tally_proto::v1;
 use tally_proto::v1::key_service_client::KeyServiceClient;
 
-/// The result of a dry run that every signer has passed.
+/// The result of a dry run that has passed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ImportCheck {
-    /// The text that approvers would see, with the wallet's first addresses.
+    /// The text that approvers would see, with a wallet's first addresses or an HSM key's fingerprint.
     pub summary: String,
     /// Whether the import would wait for approvals.
     pub needs_approval: bool,
@@ -40,7 +40,7 @@ impl Client {
     /// # Errors
     /// [`ClientError`].
     pub async fn request_import(&self, name: &KeyName, spec: KeySpec) -> Result<ImportRequest, ClientError> {
-        let request = v1::PrepareImportRequest { name: name.to_string(), spec: spec.to_bytes() };
+        let request = v1::PrepareImportRequest { name: name.to_string(), spec: spec.to_bytes(), hsm_spec: Vec::new() };
         let send = |c, r: v1::PrepareImportRequest| async move { KeyServiceClient::new(c).prepare_import(r).await };
         let read = |r: v1::PrepareImportResponse| {
             let key = self.one_time_key(r.one_time_key, name)?;
@@ -74,7 +74,7 @@ impl Client {
     /// # Errors
     /// The [`ClientError`] that the import would fail with.
     pub async fn check_import(&self, file: &SplitFile) -> Result<ImportCheck, ClientError> {
-        let request = v1::CheckImportRequest { split_file: file.to_text().into_bytes() };
+        let request = v1::CheckImportRequest { split_file: file.to_text().into_bytes(), ..Default::default() };
         let send = |c, r: v1::CheckImportRequest| async move { KeyServiceClient::new(c).check_import(r).await };
         let (answers, unavailable) =
             self.ask_each(CREATE_KEY, request, send, |r: v1::CheckImportResponse| Ok(r)).await?;
@@ -95,7 +95,8 @@ impl Client {
     /// # Errors
     /// [`ClientError`], as for [`Client::create_key`].
     pub async fn import_key(&self, intent: &SignedIntent, file: &SplitFile) -> Result<CreatedKey, ClientError> {
-        let request = v1::ImportKeyRequest { intent: Some(intent.to_wire()), shares: file.shares.clone() };
+        let request =
+            v1::ImportKeyRequest { intent: Some(intent.to_wire()), shares: file.shares.clone(), ..Default::default() };
         let send = |c, r: v1::ImportKeyRequest| async move { KeyServiceClient::new(c).import_key(r).await };
         let read = |r: v1::ImportKeyResponse| Ok(CreatedKey { key: response::key(r.key)?, rule: r.rule });
         self.signers().call(CREATE_KEY, request, send, read).await

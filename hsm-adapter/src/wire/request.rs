@@ -6,7 +6,9 @@
 //! carrier key is in turn encrypted to the RSA recovery key.
 
 use super::Bytes;
-use super::values::{WireHomeKey, WireRowCiphertext, WireSealParams, WireStrictKey, WireVaultKey};
+use super::values::{
+    WireHomeKey, WireRowCiphertext, WireSealParams, WireStrictKey, WireVaultKey, WireWrappedSigningKey,
+};
 use crate::config::{Mode, Role};
 use crate::pin::PinSource;
 use crate::profile::Profile;
@@ -96,6 +98,11 @@ pub enum Request<'a> {
     RestoreKey { key: WireHomeKey, carrier: Bytes<'a>, wrapped: Bytes<'a> },
     Status,
     Liveness,
+    CreateOneTimeKey { id: [u8; 32], scheme: u32 },
+    OneTimeKeys,
+    DestroyOneTimeKey { id: [u8; 32] },
+    CheckWrappedKey(WireWrappedSigningKey),
+    ImportSigningKey { id: [u8; 16], key: WireWrappedSigningKey, modulus: Bytes<'a> },
 
     // Valid only after `ProcessTask::Pair`.
     GenerateTransportKey,

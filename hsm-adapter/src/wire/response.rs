@@ -16,7 +16,8 @@ use tally_domain::dsse::VerifyingKey;
 use tally_domain::token::Fingerprint;
 use tally_domain::{HsmPublicKey, SecretBytes};
 use tally_ports::hsm::{
-    DataKey, GeneratedKek, HsmError, HsmStatus, InstalledKey, KeyCheckValue, RecoverableKey, RowCiphertext,
+    DataKey, GeneratedKek, HsmError, HsmStatus, InstalledKey, KeyCheckValue, OneTimeKeyId, OneTimePublicKey,
+    RecoverableKey, RowCiphertext,
 };
 
 /// A response. It borrows secrets from the result, so that they are not copied.
@@ -59,6 +60,7 @@ pub enum Response<'a> {
         carrier: Vec<u8>,
         wrapped: Vec<u8>,
     },
+    OneTimeKeys(Vec<([u8; 32], Vec<u8>)>),
 }
 
 /// The response to a liveness probe, which does not involve the HSM.
@@ -159,4 +161,7 @@ wire_results! {
             let public_key = public_key.map(HsmPublicKey::try_from).transpose().ok()?;
             Self { installed: installed.into(), public_key, carrier, wrapped }
         };
+    Vec<OneTimePublicKey>: |keys| Response::OneTimeKeys(keys.iter().map(|key| (key.id.0, key.modulus.clone())).collect()),
+        Response::OneTimeKeys(keys) =>
+            keys.into_iter().map(|(id, modulus)| OneTimePublicKey { id: OneTimeKeyId(id), modulus }).collect();
 }

@@ -8,7 +8,8 @@ use super::{Bytes, Malformed};
 use serde::{Deserialize, Serialize};
 use tally_domain::{ExactHsmScheme, HsmPublicKey};
 use tally_ports::hsm::{
-    HomeKey, IndexKeyId, InstalledKey, KekId, KeyCheckValue, ObjectId, RowCiphertext, SealParams, StrictKey, VaultKey,
+    HomeKey, IndexKeyId, InstalledKey, KekId, KeyCheckValue, ObjectId, OneTimeKeyId, RowCiphertext, SealParams,
+    StrictKey, VaultKey, WrappedSigningKey,
 };
 
 /// [`SealParams`], borrowed.
@@ -166,5 +167,29 @@ impl TryFrom<WirePublicKey> for HsmPublicKey {
     fn try_from(key: WirePublicKey) -> Result<Self, Malformed> {
         let scheme = ExactHsmScheme::from_number(key.scheme).ok_or(Malformed)?;
         Self::from_spki(scheme, &key.spki).map_err(|_| Malformed)
+    }
+}
+
+/// [`WrappedSigningKey`].
+#[derive(Serialize, Deserialize)]
+pub struct WireWrappedSigningKey {
+    one_time_key: [u8; 32],
+    public_key: WirePublicKey,
+    carrier: Vec<u8>,
+    wrapped: Vec<u8>,
+}
+
+impl From<WrappedSigningKey> for WireWrappedSigningKey {
+    fn from(WrappedSigningKey { one_time_key, public_key, carrier, wrapped }: WrappedSigningKey) -> Self {
+        Self { one_time_key: one_time_key.0, public_key: (&public_key).into(), carrier, wrapped }
+    }
+}
+
+impl TryFrom<WireWrappedSigningKey> for WrappedSigningKey {
+    type Error = Malformed;
+
+    fn try_from(key: WireWrappedSigningKey) -> Result<Self, Malformed> {
+        let WireWrappedSigningKey { one_time_key, public_key, carrier, wrapped } = key;
+        Ok(Self { one_time_key: OneTimeKeyId(one_time_key), public_key: public_key.try_into()?, carrier, wrapped })
     }
 }

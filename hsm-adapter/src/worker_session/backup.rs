@@ -25,10 +25,10 @@ const IMPORT_RSA_BITS: u64 = 2048;
 
 /// `CKA_ID` of a temporary key pair that exists only until it is wrapped. If it had the stored key's ID, a search would
 /// find two keys.
-const TEMPORARY_ID: ObjectId = ObjectId(*b"tally-to-be-kept");
+pub(super) const TEMPORARY_ID: ObjectId = ObjectId(*b"tally-to-be-kept");
 
 /// Temporary session objects, destroyed when the operation ends.
-type Temporaries = Vec<ObjectHandle>;
+pub(super) type Temporaries = Vec<ObjectHandle>;
 
 impl WorkerSession {
     /// Creates a key and its backup. `saved_backup` preserves the backup across retries, because an attempt may store
@@ -51,10 +51,7 @@ impl WorkerSession {
                 wrapped_for_standby: self.wrap_for_standby(temporaries, key, carrier, &wrapped)?,
             };
             let created =
-                RecoverableKey { installed, public_key, carrier: self.wrap_for_rsa_key(modulus, carrier)?, wrapped };
-            if created.carrier.len() != modulus.len() {
-                return Err(Fault::bad_result("C_WrapKey", "an unexpected output length"));
-            }
+                RecoverableKey { installed, public_key, carrier: self.export_carrier(modulus, carrier)?, wrapped };
             saved_backup.replace(Some(created.clone()));
             self.install(key, carrier, &created.wrapped).map(|()| created)
         })?;
@@ -79,7 +76,7 @@ impl WorkerSession {
     }
 
     /// Runs `work` under the exclusive object lock, and destroys its temporary objects whatever the outcome.
-    fn with_temporaries<T>(
+    pub(super) fn with_temporaries<T>(
         &self,
         key: Key,
         work: impl FnOnce(&mut Temporaries) -> Result<T, Fault>,
@@ -105,14 +102,18 @@ impl WorkerSession {
         outcome
     }
 
-    fn generate_temporary(&self, temporaries: &mut Temporaries, is_carrier: bool) -> Result<ObjectHandle, Fault> {
+    pub(super) fn generate_temporary(
+        &self,
+        temporaries: &mut Temporaries,
+        is_carrier: bool,
+    ) -> Result<ObjectHandle, Fault> {
         let mut template = temporary_key_template(is_carrier);
         template.push(Attribute::ValueLen(SECRET_KEY_BYTES.into()));
         Ok(self.session()?.generate_key(&Mechanism::AesKeyGen, &template).inspect(|key| temporaries.push(*key))?)
     }
 
     /// Generates a session key. Returns it wrapped under the carrier, with its public key if it has one.
-    fn generate_wrapped(
+    pub(super) fn generate_wrapped(
         &self,
         temporaries: &mut Temporaries,
         key: Key,
@@ -124,13 +125,7 @@ impl WorkerSession {
             return Ok((session.wrap_key(&wrapping, carrier, self.generate_temporary(temporaries, false)?)?, None));
         };
         let (mechanism, mut public, mut private) = signing_keys::templates(TEMPORARY_ID, scheme, self.templates());
-        for attribute in public.iter_mut().chain(&mut private) {
-            match attribute {
-                Attribute::Token(stored) => *stored = false,
-                Attribute::Extractable(extractable) => *extractable = true,
-                _ => {}
-            }
-        }
+        public.iter_mut().chain(&mut private).for_each(make_temporary);
         let map_refusal = |error| match Fault::from(error) {
             Fault { class: FaultClass::Refused, .. } => not_exportable(scheme),
             fault => fault,
@@ -143,7 +138,7 @@ impl WorkerSession {
 
     /// Chooses the wrapping mechanism. A PKCS #8 key can have any length, so it needs the padding of RFC 5649. An HSM
     /// without `CKM_AES_KEY_WRAP` (AWS CloudHSM) uses its padded mechanism for secret keys too.
-    fn wrapping_mechanism(&self, key: Key) -> Result<Mechanism<'static>, Fault> {
+    pub(super) fn wrapping_mechanism(&self, key: Key) -> Result<Mechanism<'static>, Fault> {
         let kwp_mechanism =
             self.profile().kwp_mechanism.map(|number| Mechanism::VendorDefined(without_parameters(number)));
         if let Key::Signing(_, scheme) = key {
@@ -153,7 +148,7 @@ impl WorkerSession {
         Ok(kwp_mechanism.filter(|_| lacks_kw).unwrap_or(Mechanism::AesKeyWrap))
     }
 
-    fn install(&self, key: Key, carrier: ObjectHandle, wrapped: &[u8]) -> Result<(), Fault> {
+    pub(super) fn install(&self, key: Key, carrier: ObjectHandle, wrapped: &[u8]) -> Result<(), Fault> {
         self.check_deadline()?;
         let stored = self.unwrap_as(key, &self.wrapping_mechanism(key)?, carrier, wrapped)?;
         verify_or_destroy(self.session()?, key, stored, self.rules())
@@ -174,6 +169,15 @@ impl WorkerSession {
         let unwrapped = self.session()?.unwrap_key(&Mechanism::AesKeyWrap, carrier, wrapped, &template)?;
         temporaries.push(unwrapped);
         self.wrap_under_transfer_key(unwrapped).map(Some)
+    }
+
+    /// Encrypts a carrier key to the recovery key.
+    pub(super) fn export_carrier(&self, modulus: &[u8], carrier: ObjectHandle) -> Result<Vec<u8>, Fault> {
+        let encrypted = self.wrap_for_rsa_key(modulus, carrier)?;
+        if encrypted.len() != modulus.len() {
+            return Err(Fault::bad_result("C_WrapKey", "an unexpected output length"));
+        }
+        Ok(encrypted)
     }
 
     fn import_carrier(&self, temporaries: &mut Temporaries, carrier: &SecretBytes) -> Result<ObjectHandle, Fault> {
@@ -216,7 +220,7 @@ impl From<HomeKey> for Key {
 }
 
 /// Template for an extractable AES session key. If `is_carrier` is set, it can wrap and unwrap other keys.
-fn temporary_key_template(is_carrier: bool) -> Vec<Attribute> {
+pub(super) fn temporary_key_template(is_carrier: bool) -> Vec<Attribute> {
     vec![
         Attribute::Class(ObjectClass::SECRET_KEY),
         Attribute::KeyType(KeyType::AES),
@@ -232,6 +236,15 @@ fn temporary_key_template(is_carrier: bool) -> Vec<Attribute> {
         Attribute::Verify(false),
         Attribute::Derive(false),
     ]
+}
+
+/// Changes an attribute of a stored key into that of an extractable session key.
+pub(super) fn make_temporary(attribute: &mut Attribute) {
+    match attribute {
+        Attribute::Token(stored) => *stored = false,
+        Attribute::Extractable(extractable) => *extractable = true,
+        _ => {}
+    }
 }
 
 fn not_exportable(scheme: ExactHsmScheme) -> Fault {

@@ -170,14 +170,16 @@ fn decrypt_blob(
 fn header(key: Key) -> Vec<u8> {
     match key {
         Key::Kek(id) => [&[KEK_FORMAT], id.0.as_slice()].concat(),
-        Key::Sealing(_) | Key::Identity | Key::Transfer | Key::Signing(..) | Key::Vault(_) => vec![SEALING_KEY_FORMAT],
+        Key::Sealing(_) | Key::Identity | Key::Transfer | Key::Signing(..) | Key::Vault(_) | Key::OneTime(_) => {
+            vec![SEALING_KEY_FORMAT]
+        }
     }
 }
 
 fn digest(key: Key, aad: &[u8], plaintext: &[u8]) -> [u8; DIGEST_BYTES] {
     let tagged = match key {
         Key::Kek(id) => TaggedHash::new("tally/v1/wrapped").field(&id.0),
-        Key::Sealing(_) | Key::Identity | Key::Transfer | Key::Signing(..) | Key::Vault(_) => {
+        Key::Sealing(_) | Key::Identity | Key::Transfer | Key::Signing(..) | Key::Vault(_) | Key::OneTime(_) => {
             TaggedHash::new("tally/v1/sealed")
         }
     };

@@ -7,7 +7,7 @@ use tally_domain::{ExactHsmScheme, HsmPublicKey};
 use tally_ports::hsm::{HsmError, ObjectId};
 
 /// Test message, signed with a new key pair to check that its keys match. No client message has this prefix.
-const PROBE: &[u8] = b"tally/v1/signing-probe";
+pub(super) const PROBE: &[u8] = b"tally/v1/signing-probe";
 
 impl WorkerSession {
     /// Creates a key, or finds the one that an earlier attempt created. Returns the public key, after checking that it

@@ -6,7 +6,7 @@ use crate::config::Role;
 use crate::fault::{Fault, FaultClass, config_error};
 use crate::gcm;
 use crate::iv::IV_BYTES;
-use crate::keys::{Key, SECRET_KEY_BYTES, verify_or_destroy};
+use crate::keys::{Key, SECRET_KEY_BYTES, transport_public_template, verify_or_destroy};
 use crate::profile::{GcmIv, UnwrapValueLen};
 use cryptoki::mechanism::rsa::{PkcsMgfType, PkcsOaepParams, PkcsOaepSource};
 use cryptoki::mechanism::{Mechanism, MechanismType};
@@ -15,9 +15,6 @@ use tally_ports::hsm::HsmError;
 
 /// A 256-bit key under AES-KW.
 const WRAPPED_BYTES: usize = 40;
-
-/// Matches the strength of AES-128 (NIST SP 800-57), for a key that exists for seconds. No known HSM rejects this size.
-const RSA_BITS: u64 = 3072;
 
 /// 65537.
 pub(super) const RSA_EXPONENT: [u8; 3] = [1, 0, 1];
@@ -67,14 +64,7 @@ impl WorkerSession {
     pub fn generate_transport_key(&self) -> Result<TransportKey, Fault> {
         let _changing = self.lock_exclusive()?;
         let session = self.session()?;
-        let public = [
-            Attribute::Token(false),
-            Attribute::Wrap(true),
-            Attribute::Encrypt(false),
-            Attribute::Verify(false),
-            Attribute::ModulusBits(RSA_BITS.into()),
-            Attribute::PublicExponent(RSA_EXPONENT.to_vec()),
-        ];
+        let public = transport_public_template();
         let private = self.unwrapping_key_template();
         let (public, private) = session.generate_key_pair(&Mechanism::RsaPkcsKeyPairGen, &public, &private)?;
         let attributes = session.get_attributes(public, &[AttributeType::Modulus])?;

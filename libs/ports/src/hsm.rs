@@ -5,10 +5,12 @@
 //! are copied to the standby wrapped under a "transfer key" that the two share.
 
 mod backup;
+mod import;
 mod kek;
 mod vault;
 
 pub use backup::*;
+pub use import::*;
 pub use kek::*;
 pub use tally_domain::hsm_object::*;
 pub use vault::*;
@@ -41,7 +43,7 @@ impl SealingKeyId {
 }
 
 /// A node's own HSM.
-pub trait Hsm: VaultHsm + BackupHsm + Send + Sync {
+pub trait Hsm: VaultHsm + BackupHsm + ImportHsm + Send + Sync {
     /// Public half of the identity key.
     fn identity(&self) -> VerifyingKey;
 

@@ -108,7 +108,7 @@ fn key(body: &EventBody) -> Option<EventDraft> {
             let key = HsmKeyRecord::from_bytes(certificate.signed_records.first()?.claimed()?.1).ok()?;
             let key_fields = json!({
                 "backing": "hsm", "scheme": key.algorithm(), "purpose": key.purpose.as_str(), "threshold": 1,
-                "holders": [key.home],
+                "holders": [key.home], "imported": key.imported.then_some(true),
             });
             Some(new_draft(Kind::KeyCreated, &key.name, key.tenant.clone(), key.request_id).with_fields(key_fields))
         }

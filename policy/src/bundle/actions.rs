@@ -80,6 +80,7 @@ const ACTIONS: &[RuleAction] = &[
     row("sign_raw", "raw", Class::MovesValue, Timing::MayAwaitApproval, Edition::One),
     row("create_key", "spec", Class::ManagesKey, Timing::MayAwaitApprovalSince(Edition::Three), Edition::One),
     row("import_key", "spec", Class::ManagesKey, Timing::MayAwaitApproval, Edition::Three),
+    row("import_hsm_key", "spec", Class::ManagesKey, Timing::MayAwaitApproval, Edition::Four),
     row("retire_key", "key", Class::ManagesKey, Timing::MayAwaitApproval, Edition::Two),
     row("destroy_key", "key", Class::ManagesKey, Timing::MayAwaitApproval, Edition::Two),
     row("refresh_key", "shares", Class::ManagesKey, Timing::MayAwaitApproval, Edition::Two),

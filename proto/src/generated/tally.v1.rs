@@ -165,11 +165,12 @@ pub struct KeySpecBody {
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HsmKeySpecBody {
     /// 1 = ecdsa-p256, 2 = ecdsa-secp256k1, 3 = ed25519, 4 = rsa-3072 (PSS), 5 = rsa-3072-pkcs1 (PKCS#1 v1.5, from
-    /// bundle edition 3).
+    /// bundle edition 3). From edition 4: 6 = ecdsa-p384, 7 = rsa-2048, 8 = rsa-2048-pkcs1, 9 = rsa-4096,
+    /// 10 = rsa-4096-pkcs1.
     #[prost(uint32, tag = "1")]
     pub scheme: u32,
     /// 1 = transaction (EVM and Bitcoin: ecdsa-secp256k1, Solana: ed25519), 2 = message, 3 = raw, 6 = jwt (from bundle
-    /// edition 3, with ecdsa-p256 or an RSA scheme). For a jwt key, `IntentBody.purpose` is 2.
+    /// edition 3, with ecdsa-p256, ecdsa-p384 or an RSA scheme). For a jwt key, `IntentBody.purpose` is 2.
     #[prost(uint32, tag = "2")]
     pub purpose: u32,
     /// The name of the home node, whose HSM will hold the key.
@@ -1298,11 +1299,11 @@ pub struct SignRequest {
 /// "sign_jwt" and this message. The key must be an HSM key with the exact purpose "jwt". Requires bundle edition 3.
 /// BatchSign does not sign JWTs.
 ///
-/// The token's header may have only `alg`, `typ` and `kid`. Its claims must include `iat`, `exp`, and a `jti` of at
-/// least 22 characters that holds 128 random bits.
+/// The token's header may have only `alg`, `typ`, `kid` and, from bundle edition 4, `x5t`. Its claims must include
+/// `iat`, `exp`, and a `jti` of at least 22 characters that holds 128 random bits.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JwtBody {
-    /// The header's `alg`: ES256, RS256 or PS256. It must be the algorithm of the key's scheme.
+    /// The header's `alg`: ES256, ES384, RS256 or PS256. It must be the algorithm of the key's scheme.
     #[prost(string, tag = "1")]
     pub algorithm: ::prost::alloc::string::String,
     /// The header's `typ`, or empty.
@@ -1326,7 +1327,7 @@ pub struct JwtBody {
     /// The names of all claims except iss, aud, sub, iat, exp and jti, sorted by their bytes.
     #[prost(string, repeated, tag = "8")]
     pub claims: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The SHA-256 of the signing input.
+    /// The SHA-256 of the signing input, or for ES384 its SHA-384.
     #[prost(bytes = "vec", tag = "9")]
     pub digest: ::prost::alloc::vec::Vec<u8>,
 }
@@ -1350,7 +1351,7 @@ pub struct SignResponse {
     /// The quorum certificate, with the votes of all signers. Absent for an HSM key.
     #[prost(message, optional, tag = "5")]
     pub certificate: ::core::option::Option<Certificate>,
-    /// The bytes that were signed: a 32-byte digest for ECDSA, Taproot and RSA, or the message for Ed25519. For a Taproot
+    /// The bytes that were signed: a digest for ECDSA, Taproot and RSA, or the message for Ed25519. For a Taproot
     /// output with scripts, their Merkle root follows the digest.
     #[prost(bytes = "vec", tag = "6")]
     pub signed_bytes: ::prost::alloc::vec::Vec<u8>,
@@ -1397,8 +1398,8 @@ pub struct ListedSignature {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Signature {
-    /// An ECDSA signature is r and s, 32 bytes each, with low s. An Ed25519 signature is 64 bytes (RFC 8032). An RSA
-    /// signature uses PSS with SHA-256 and a 32-byte salt.
+    /// An ECDSA signature is r and s, 32 bytes each (P-384: 48), with low s. An Ed25519 signature is 64 bytes (RFC 8032).
+    /// An RSA signature is as long as the modulus, and has the padding of the key's scheme.
     #[prost(bytes = "vec", tag = "1")]
     pub bytes: ::prost::alloc::vec::Vec<u8>,
     /// The recovery ID, 0 or 1. Set only for ECDSA over secp256k1.
@@ -1475,6 +1476,9 @@ pub struct ListRequestsRequest {
     /// The `next_page_token` of the previous response. Empty for the first page.
     #[prost(string, tag = "3")]
     pub page_token: ::prost::alloc::string::String,
+    /// As in `ListKeysRequest`. A request whose key that list would omit is listed without its `result`.
+    #[prost(string, repeated, tag = "20")]
+    pub known_schemes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListRequestsResponse {
@@ -2392,6 +2396,9 @@ pub struct SearchRequestsRequest {
     pub page_size: u32,
     #[prost(string, tag = "4")]
     pub page_token: ::prost::alloc::string::String,
+    /// As in `ListRequestsRequest`.
+    #[prost(string, repeated, tag = "20")]
+    pub known_schemes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SearchRequestsResponse {
@@ -6104,12 +6111,18 @@ pub struct PrepareImportRequest {
     /// An encoded KeySpecBody.
     #[prost(bytes = "vec", tag = "2")]
     pub spec: ::prost::alloc::vec::Vec<u8>,
+    /// For an HSM key, in place of `spec`: an encoded HsmKeySpecBody.
+    #[prost(bytes = "vec", tag = "3")]
+    pub hsm_spec: ::prost::alloc::vec::Vec<u8>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PrepareImportResponse {
     /// The node's signature over a `tally.formats.v1.OneTimeKeyBody`.
     #[prost(message, optional, tag = "1")]
     pub one_time_key: ::core::option::Option<Statement>,
+    /// For an HSM key, in place of `one_time_key`: the request file.
+    #[prost(string, tag = "2")]
+    pub hsm_request_file: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListOneTimeKeysRequest {
@@ -6122,12 +6135,18 @@ pub struct ListOneTimeKeysResponse {
     /// One key for each specification with which the import was prepared.
     #[prost(message, repeated, tag = "1")]
     pub one_time_keys: ::prost::alloc::vec::Vec<Statement>,
+    /// The request file of each one-time key in this node's HSM.
+    #[prost(string, repeated, tag = "2")]
+    pub hsm_request_files: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckImportRequest {
     /// The split file. The call has no intent, so that no node can turn the check into an import.
     #[prost(bytes = "vec", tag = "1")]
     pub split_file: ::prost::alloc::vec::Vec<u8>,
+    /// For an HSM key, in place of `split_file`: the wrapped key file.
+    #[prost(string, tag = "2")]
+    pub wrapped_key_file: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckImportResponse {
@@ -6144,12 +6163,16 @@ pub struct CheckImportResponse {
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ImportKeyRequest {
     /// An envelope around an IntentBody with action 2 and kind 22. The content names the exact action `import_key`, and
-    /// has a `tally.formats.v1.ImportKeyBody`.
+    /// has a `tally.formats.v1.ImportKeyBody`. For an HSM key, these are action 3, `import_hsm_key` and a
+    /// `tally.formats.v1.ImportHsmKeyBody`.
     #[prost(message, optional, tag = "1")]
     pub intent: ::core::option::Option<Envelope>,
     /// Each holder's encrypted share, from the split file. No node stores or logs them.
     #[prost(bytes = "vec", repeated, tag = "2")]
     pub shares: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
+    /// For an HSM key, in place of `shares`: the wrapped key file. No node stores, logs or forwards it.
+    #[prost(string, tag = "3")]
+    pub wrapped_key_file: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ImportKeyResponse {
@@ -6169,8 +6192,13 @@ pub struct GetKeyResponse {
     #[prost(message, optional, tag = "1")]
     pub key: ::core::option::Option<Key>,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListKeysRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListKeysRequest {
+    /// The exact names of the HSM key schemes that the client can read. The list omits a key of ecdsa-p384, of RSA with
+    /// other than 3072 bits, or of any later curve or size, unless its scheme is named here. Unknown names are ignored.
+    #[prost(string, repeated, tag = "1")]
+    pub known_schemes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListKeysResponse {
     #[prost(message, repeated, tag = "1")]
@@ -6302,6 +6330,7 @@ pub struct KeyEndAtNode {
 pub struct Key {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
+    /// For a scheme that lists show only on request (`ListKeysRequest.known_schemes`), this is its exact name.
     #[prost(string, tag = "2")]
     pub scheme: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
@@ -6497,6 +6526,7 @@ pub mod key_service_client {
         }
         /// Returns this node's one-time encryption key for an import, and generates it if there is none. Call it on every
         /// signer. A rule for `import_key` must permit the caller, with or without approvals. Needs bundle edition 3.
+        /// For an HSM key, call it on the home node. That needs a rule for `import_hsm_key`, and bundle edition 4.
         pub async fn prepare_import(
             &mut self,
             request: impl tonic::IntoRequest<super::PrepareImportRequest>,
@@ -6547,6 +6577,7 @@ pub mod key_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// Checks an import at this node only: the policy, the name, the public key and this node's share. It stores nothing.
+        /// For an HSM key, the home node checks the wrapped key.
         pub async fn check_import(
             &mut self,
             request: impl tonic::IntoRequest<super::CheckImportRequest>,
@@ -6573,6 +6604,7 @@ pub mod key_service_client {
         }
         /// Imports a key that was split offline. All signers check their shares, replace them with new ones, and certify the
         /// key. After APPROVALS_REQUIRED, send the same request again once it is approved.
+        /// An HSM key is unwrapped by its home node instead, and a majority of nodes certifies its name.
         pub async fn import_key(
             &mut self,
             request: impl tonic::IntoRequest<super::ImportKeyRequest>,
@@ -6776,6 +6808,7 @@ pub mod key_service_server {
         >;
         /// Returns this node's one-time encryption key for an import, and generates it if there is none. Call it on every
         /// signer. A rule for `import_key` must permit the caller, with or without approvals. Needs bundle edition 3.
+        /// For an HSM key, call it on the home node. That needs a rule for `import_hsm_key`, and bundle edition 4.
         async fn prepare_import(
             &self,
             request: tonic::Request<super::PrepareImportRequest>,
@@ -6792,6 +6825,7 @@ pub mod key_service_server {
             tonic::Status,
         >;
         /// Checks an import at this node only: the policy, the name, the public key and this node's share. It stores nothing.
+        /// For an HSM key, the home node checks the wrapped key.
         async fn check_import(
             &self,
             request: tonic::Request<super::CheckImportRequest>,
@@ -6801,6 +6835,7 @@ pub mod key_service_server {
         >;
         /// Imports a key that was split offline. All signers check their shares, replace them with new ones, and certify the
         /// key. After APPROVALS_REQUIRED, send the same request again once it is approved.
+        /// An HSM key is unwrapped by its home node instead, and a majority of nodes certifies its name.
         async fn import_key(
             &self,
             request: tonic::Request<super::ImportKeyRequest>,

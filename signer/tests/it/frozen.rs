@@ -119,6 +119,7 @@ fn every_use_of_a_frozen_key_is_refused_before_policy_evaluation() {
         purpose: ExactPurpose::Message,
         home: name(0),
         material: Material::Signing(PublicKey::P256(*signing.verifying_key()).into()),
+        imported: false,
     };
     let token = Intent { key: record.name.clone(), ..w.note() };
     let signs = |freezes: &Freezes| {

@@ -6,11 +6,16 @@ use rand::rngs::StdRng;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use tally_domain::key::KeyRecord;
-use tally_domain::key::import::{BadImport, Dealt, ImportParams, ImportRequest, ImportTarget, OneTimeKey};
+use tally_domain::key::import::{
+    BadImport, Dealt, HsmImportParams, ImportParams, ImportRequest, ImportTarget, OneTimeKey,
+};
 use tally_domain::*;
 use tally_signer::admit::{admit_create, verify_intent};
 use tally_signer::freeze::Freezes;
-use tally_signer::import::{ImportKey, admit_import, check_not_held, check_share, dry_run, permitted_target};
+use tally_signer::hsm_key::{admit_name_vote, check_announcement};
+use tally_signer::import::{
+    ImportKey, admit_import, check_hsm_key_not_held, check_not_held, check_share, dry_run, permitted_target,
+};
 use tally_signer::keygen_session::{ImportInputs, KeygenSession};
 use tally_signer::request::Permit;
 use tally_signer::session::Members;
@@ -187,10 +192,76 @@ fn key_that_the_cluster_has_is_found_in_every_form() {
 
     let KeyRecord { cluster, name: key, tenant, request_id, purpose, .. } = held(Scheme::EcdsaSecp256k1, &[]);
     let material = Material::Signing(PublicKey::from_threshold(&params.public_key).unwrap().into());
-    let in_hsm =
-        HsmKeyRecord { cluster, name: key, tenant, request_id, purpose: purpose.into(), home: name(0), material };
+    let in_hsm = HsmKeyRecord {
+        cluster,
+        name: key,
+        tenant,
+        request_id,
+        purpose: purpose.into(),
+        home: name(0),
+        material,
+        imported: false,
+    };
     let refusal = check_not_held(&params, &[], [in_hsm].iter()).unwrap_err();
     assert_eq!(refusal.exact(), Some(ExactReason::KEY_ALREADY_HELD));
+}
+
+fn p256_key(negated: bool) -> HsmPublicKey {
+    let key = p256::ecdsa::SigningKey::from_slice(&[7; 32]).unwrap();
+    let point = *key.verifying_key().as_affine();
+    PublicKey::P256(p256::ecdsa::VerifyingKey::from_affine(if negated { -point } else { point }).unwrap()).into()
+}
+
+fn imported_hsm_key(w: &World, public_key: HsmPublicKey) -> HsmKeyRecord {
+    let Intent { cluster, tenant, request_id, key, .. } = w.note();
+    let material = Material::Signing(public_key);
+    let purpose = ExactPurpose::Message;
+    HsmKeyRecord { cluster, name: key, tenant, request_id, purpose, home: name(0), material, imported: true }
+}
+
+#[test]
+fn voters_need_a_rule_for_an_hsm_import_and_the_record_of_exactly_that_key() {
+    let rule = |action: &str| format!("@id(\"imports\") permit (principal, action == Action::\"{action}\", resource);");
+    let spec = ExactHsmKeySpec::new(ExactHsmScheme::EcdsaP256, ExactPurpose::Message, name(0)).unwrap();
+    let params = HsmImportParams { spec, public_key: p256_key(false) };
+    let verified = |w: &World| {
+        let content = HsmImportParams::ACTION.encode(params.to_bytes());
+        let intent = Intent { action: Action::CreateHsmKey, kind: ExactAction::KIND, content, ..w.note() };
+        verify_intent(&w.bundle, w.sign_intent(&intent)).unwrap()
+    };
+    let vote = |w: &World| admit_name_vote(verified(w), &w.bundle, NOW).map(drop).map_err(|refusal| refusal.reason);
+    assert_eq!(vote(&world()), Err(Reason::BundleEdition));
+    for other in ["create_key", "import_key"] {
+        assert_eq!(vote(&World::of_edition(4, &rule(other))), Err(Reason::PolicyDenied));
+    }
+    let w = World::of_edition(4, &rule("import_hsm_key"));
+    assert_eq!(vote(&w), Ok(()));
+
+    let accepts = |record: HsmKeyRecord| {
+        let signed = record.sign(w.boots[0].key(), w.boots[0].cert());
+        check_announcement(&verified(&w), &signed, &name(0), w.bundle.roster()).is_ok()
+    };
+    assert!(accepts(imported_hsm_key(&w, p256_key(false))));
+    assert!(!accepts(imported_hsm_key(&w, p256_key(true))));
+    assert!(!accepts(HsmKeyRecord { imported: false, ..imported_hsm_key(&w, p256_key(false)) }));
+}
+
+#[test]
+fn an_hsm_import_is_refused_for_a_negated_point_and_for_a_threshold_key() {
+    let w = world();
+    let wallet = account(&w, "old").public_key;
+    let threshold =
+        KeyRecord { scheme: Scheme::Taproot, public_key: wallet.clone(), ..w.record(&"held".parse().unwrap()) };
+    let in_hsm = [imported_hsm_key(&w, p256_key(false))];
+    let check = |key: &HsmPublicKey, threshold: &[&KeyRecord], in_hsm: &[HsmKeyRecord]| {
+        check_hsm_key_not_held(&w.note().tenant, key, threshold, in_hsm.iter()).map_err(|refusal| refusal.exact())
+    };
+    let held = Err(Some(ExactReason::KEY_ALREADY_HELD));
+    assert_eq!(check(&p256_key(true), &[], &in_hsm), held);
+    assert_eq!(check(&p256_key(true), &[&threshold], &[]), Ok(()));
+    let wallet = PublicKey::from_threshold(&wallet).unwrap().into();
+    assert_eq!(check(&wallet, &[&threshold], &[]), held);
+    assert_eq!(check(&wallet, &[], &in_hsm), Ok(()));
 }
 
 /// Runs an import at three nodes. Returns their records, and every message, write batch and share that they produce.

@@ -27,6 +27,7 @@ pub fn vault() -> HsmKeyRecord {
         purpose: ExactPurpose::Wrap,
         home: name(0),
         material: Material::Kek { id: KekId([1; 16]), check_value: KeyCheckValue([1; 3]) },
+        imported: false,
     }
 }
 

@@ -202,7 +202,8 @@ impl Caller {
                 let scheme = Scheme::Ed25519;
                 let purpose = Purpose::Message;
                 let spec = KeySpec { scheme, threshold: Threshold::new(2, 2).unwrap(), purpose }.to_bytes();
-                v1::PrepareImportRequest { name: objects.signing_keys[1].into(), spec }.encode_to_vec()
+                v1::PrepareImportRequest { name: objects.signing_keys[1].into(), spec, hsm_spec: Vec::new() }
+                    .encode_to_vec()
             }
             "ImportKey" => self.intent_request(RequestParams::retire_key(key(objects.signing_keys[1]))),
             // The name is the first field of all three.

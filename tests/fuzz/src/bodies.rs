@@ -238,6 +238,7 @@ fn kek_record() -> HsmKeyRecord {
         purpose: ExactPurpose::Wrap,
         home: world::node(1),
         material: Material::Kek { id: KekId([1; 16]), check_value: KeyCheckValue([1, 2, 3]) },
+        imported: false,
     }
 }
 

@@ -1,22 +1,32 @@
-//! The request file and the split file of an import.
+//! The files of an import.
 
 use crate::bodies;
 use crate::target::Verdict;
 use rand::SeedableRng as _;
 use tally_domain::dsse::{Envelope, SigningKey};
-use tally_domain::key::import::{ImportParams, ImportRequest, ImportTarget, OneTimeKey, SplitFile};
-use tally_domain::{Digest, KeySpec, SecretBytes, UnixMillis};
+use tally_domain::key::import::{
+    HsmImportRequest, HsmImportTarget, ImportParams, ImportRequest, ImportTarget, OneTimeKey, SplitFile, WrappedKeyFile,
+};
+use tally_domain::{Digest, ExactHsmKeySpec, KeySpec, SecretBytes, UnixMillis};
 
-/// The labels of both files. An input's first byte selects one, or plain text if it is larger.
-const LABELS: [&str; 2] = ["TALLY IMPORT REQUEST", "TALLY SPLIT KEY"];
+/// The labels of the files. An input's first byte selects one, or plain text if it is larger.
+const LABELS: [&str; 4] = ["TALLY IMPORT REQUEST", "TALLY SPLIT KEY", "TALLY HSM IMPORT REQUEST", "TALLY WRAPPED KEY"];
 
-/// Reads the input as either file. A binary input is armored first, because no mutation would pass the checksum.
+/// Reads the input as each file. A binary input is armored first, because no mutation would pass the checksum.
 pub fn file(bytes: &[u8]) -> Verdict {
     let armored = bytes.split_first().and_then(|(kind, body)| Some(armor(LABELS.get(usize::from(*kind))?, body)));
     let text = armored.as_ref().map_or(bytes, String::as_bytes);
     if let Ok(request) = ImportRequest::parse(text) {
         assert_eq!(ImportRequest::parse(request.to_text().as_bytes()).as_ref(), Ok(&request), "the round trip fails");
         return Verdict::Accepted("request".into());
+    }
+    if let Ok(request) = HsmImportRequest::parse(text) {
+        assert_eq!(HsmImportRequest::parse(request.to_text().as_bytes()), Ok(request), "the round trip fails");
+        return Verdict::Accepted("HSM request".into());
+    }
+    if let Ok(file) = WrappedKeyFile::parse(text) {
+        assert!(WrappedKeyFile::parse(file.to_text().as_bytes()) == Ok(file), "the round trip fails");
+        return Verdict::Accepted("wrapped key".into());
     }
     match SplitFile::parse(text) {
         Ok(file) => {
@@ -56,5 +66,22 @@ pub fn files() -> Vec<Vec<u8>> {
         SplitFile::new(ImportParams::new(&request, &dealt, key.chain_code), vec![vec![2; 8]; dealt.shares.len()]);
     let request = request.to_text();
     let split = split.to_text();
-    vec![unarmor(0, &request), unarmor(1, &split), request.into_bytes(), split.into_bytes()]
+    let wrapped = wrapped_key();
+    vec![
+        unarmor(0, &request),
+        unarmor(1, &split),
+        unarmor(2, &wrapped.request.to_text()),
+        unarmor(3, &wrapped.to_text()),
+        request.into_bytes(),
+        split.into_bytes(),
+    ]
+}
+
+fn wrapped_key() -> WrappedKeyFile {
+    let key = bodies::hsm_record();
+    let public_key = key.public_key().unwrap().clone();
+    let spec = ExactHsmKeySpec::new(public_key.scheme(), key.purpose, key.home).unwrap();
+    let target = HsmImportTarget { cluster: key.cluster, tenant: key.tenant, name: key.name, spec };
+    let request = HsmImportRequest { target, modulus: vec![1; 8], expires_at: UnixMillis(1) };
+    WrappedKeyFile { request, public_key, carrier: vec![2; 8], wrapped: vec![3; 56] }
 }

@@ -1,7 +1,8 @@
 //! `tally key import-request` and `tally key import`: the online steps of importing an existing wallet.
-//! `tally-recover split` runs offline between them.
+//! `tally-recover split` runs offline between them. `hsm_import` has the steps for an HSM key.
 
 use super::create::count_signers;
+use super::hsm_import;
 use super::show::{IMPORTED, key_text};
 use crate::intents::{IntentStore, RequestArgs};
 use anyhow::Context as _;
@@ -12,31 +13,38 @@ use tally_cli_support::output::{CommandOutput, Printer, Progress, UsageError, fi
 use tally_cli_support::{disk, input};
 use tally_client::{Client, ImportCheck, RequestParams};
 use tally_domain::key::change::join_names;
-use tally_domain::key::import::{FILE_MAX_BYTES, OneTimeKey, SplitFile};
+use tally_domain::key::import::{BadImport, FILE_MAX_BYTES, OneTimeKey, SplitFile, WrappedKeyFile};
 use tally_domain::next_step::{Actor, NextStep};
-use tally_domain::{KeyName, KeySpec, Purpose, Scheme, Threshold};
+use tally_domain::{Backing, KeyName, KeySpec, NodeName, Purpose, Scheme, Threshold};
 
 /// `tally key import-request`
 #[derive(Debug, clap::Args)]
 pub struct ImportRequest {
     /// The name that the key will have. It must not be in use.
-    name: KeyName,
-    /// The signature scheme: ecdsa-secp256k1, ed25519 or schnorr-secp256k1-taproot.
-    #[arg(long, value_parser = |s: &str| Scheme::parse(s), required_unless_present = "show")]
-    scheme: Option<Scheme>,
-    /// The number of nodes needed to sign. Every signer in the roster gets a share.
-    #[arg(long, value_name = "T", required_unless_present = "show")]
+    pub(super) name: KeyName,
+    /// The kind of key: `threshold` (the default, for a wallet) or `hsm` (for a key in a PEM or PKCS#12 file).
+    #[arg(long, value_parser = |s: &str| Backing::parse(s))]
+    backing: Option<Backing>,
+    /// The signature scheme, as for `tally key create`. It can never be changed.
+    #[arg(long, required_unless_present = "show")]
+    scheme: Option<String>,
+    /// The number of nodes needed to sign with a threshold key. Every signer in the roster gets a share.
+    #[arg(long, value_name = "T", required_unless_present_any = ["show", "backing"])]
     threshold: Option<u32>,
-    /// The kind of content that the key signs: transaction, message or raw. It can never be changed.
+    /// The home node of an HSM key. Defaults to the first node that responds.
+    #[arg(long, value_name = "NODE", conflicts_with = "threshold")]
+    pub(super) home: Option<NodeName>,
+    /// The kind of content that the key signs: transaction, message, raw or jwt. It can never be changed.
     ///
-    /// The default is `transaction`.
-    #[arg(long, value_parser = |s: &str| Purpose::parse(s))]
-    purpose: Option<Purpose>,
+    /// The default for a threshold key is `transaction`. An HSM key has no default; tools that use the transit API or
+    /// PKCS#11 need `raw` for ECDSA and RSA.
+    #[arg(long)]
+    pub(super) purpose: Option<String>,
     /// The request file to write. It contains no secrets.
     #[arg(long, value_name = "FILE", required_unless_present = "show")]
     out: Option<PathBuf>,
     /// Only show the one-time keys that one node has for this name. An operator reads their node's ID this way.
-    #[arg(long, requires = "node", conflicts_with_all = ["scheme", "threshold", "purpose", "out"])]
+    #[arg(long, requires = "node", conflicts_with_all = ["scheme", "threshold", "home", "purpose", "out"])]
     show: bool,
     /// The endpoint of the profile that --show asks. An operator names their own node, because another node could
     /// answer with a key of its own choice.
@@ -47,13 +55,20 @@ pub struct ImportRequest {
 impl ImportRequest {
     /// Runs the command.
     pub async fn run(self, client: &Client, printer: Printer) -> anyhow::Result<CommandOutput> {
-        let (false, Some(scheme), Some(t), Some(out)) = (self.show, self.scheme, self.threshold, &self.out) else {
+        let (false, Some(scheme), Some(out)) = (self.show, &self.scheme, &self.out) else {
             return show(client, self.node.as_deref().unwrap_or_default(), &self.name).await;
         };
         disk::must_be_new(out)?;
+        let t = match (self.backing.unwrap_or(Backing::Threshold), self.threshold) {
+            (Backing::Threshold, Some(t)) => t,
+            (Backing::Hsm, None) => return hsm_import::request(&self, client, scheme, out).await,
+            _ => return Err(UsageError("specify either --threshold or --backing hsm".into()).into()),
+        };
+        let scheme = Scheme::parse(scheme).map_err(|e| UsageError(e.to_string()))?;
+        let purpose = self.purpose.as_deref().map(Purpose::parse).transpose().map_err(|e| UsageError(e.to_string()))?;
         let threshold =
             Threshold::new(t, count_signers(&client.node().await?)?).map_err(|e| UsageError(e.to_string()))?;
-        let spec = KeySpec { scheme, threshold, purpose: self.purpose.unwrap_or(Purpose::Transaction) };
+        let spec = KeySpec { scheme, threshold, purpose: purpose.unwrap_or(Purpose::Transaction) };
         let progress = Progress::start("generating one-time keys", None);
         let request = client.request_import(&self.name, spec).await;
         drop(progress);
@@ -90,9 +105,11 @@ async fn show(client: &Client, endpoint: &str, name: &KeyName) -> anyhow::Result
     let client = only(client, endpoint)?;
     let node = client.node().await?.node;
     let keys = client.one_time_keys(name).await?;
-    anyhow::ensure!(keys.iter().all(|key| key.node == node), "{endpoint} has answered in the name of another node");
+    let in_hsm = client.hsm_import_requests(name).await?;
+    let mut holders = keys.iter().map(|key| &key.node).chain(in_hsm.iter().map(|key| &key.target.spec.home));
+    anyhow::ensure!(holders.all(|holder| *holder == node), "{endpoint} has answered in the name of another node");
     anyhow::ensure!(
-        !keys.is_empty(),
+        !keys.is_empty() || !in_hsm.is_empty(),
         "{node} has no one-time key for {name}: none was requested, or it was erased by the import, by a restart or \
          on expiry"
     );
@@ -101,7 +118,11 @@ async fn show(client: &Client, endpoint: &str, name: &KeyName) -> anyhow::Result
         lines.extend([field("ID", key.id()), field("tenant", &key.target.tenant)]);
         lines.extend([field("key", spec_text(key.target.spec)), field("valid until", key.expires_at)]);
     }
-    let keys: Vec<_> = keys.iter().map(key_json).collect();
+    for key in &in_hsm {
+        lines.extend([field("ID", key.id()), field("tenant", &key.target.tenant)]);
+        lines.extend([field("key", &key.target.spec), field("valid until", key.expires_at)]);
+    }
+    let keys: Vec<_> = keys.iter().map(key_json).chain(in_hsm.iter().map(hsm_import::key_json)).collect();
     Ok(CommandOutput::success(lines.join("\n"), json!({ "key": name, "endpoint": endpoint, "one_time_keys": keys })))
 }
 
@@ -130,26 +151,36 @@ fn key_json(key: &OneTimeKey) -> Value {
 /// `tally key import`
 #[derive(Debug, clap::Args)]
 pub struct Import {
-    /// The split file that `tally-recover split` has written.
+    /// The file that `tally-recover split` or `tally-recover wrap` has written.
     file: PathBuf,
     /// The public key that `tally-recover split` has printed, in hexadecimal.
     ///
     /// Type it from the offline machine's screen. Anyone who has the request file can split a key of their own, and
     /// this check detects a split file that was exchanged on the way.
-    #[arg(long, value_name = "HEX", required_unless_present = "dry_run")]
+    #[arg(long, value_name = "HEX", required_unless_present_any = ["dry_run", "fingerprint"])]
     public_key: Option<String>,
-    /// Have every signer check the policy, the key and its own share, and show the wallet's addresses. Nothing is stored.
+    /// For a wrapped key, in place of --public-key: the fingerprint that `tally-recover wrap` has printed.
+    #[arg(long, value_name = "HEX", conflicts_with = "public_key")]
+    pub(super) fingerprint: Option<String>,
+    /// Have the nodes check the policy and the file, and show the text for approvers. Nothing is stored.
     #[arg(long)]
-    dry_run: bool,
+    pub(super) dry_run: bool,
     #[command(flatten)]
-    request: RequestArgs,
+    pub(super) request: RequestArgs,
 }
 
 impl Import {
     /// Runs the command.
     pub async fn run(self, client: &Client, store: &IntentStore, out: Printer) -> anyhow::Result<CommandOutput> {
         let bytes = input::file(&self.file, FILE_MAX_BYTES as u64)?;
-        let file = SplitFile::parse(&bytes).with_context(|| format!("cannot read {}", self.file.display()))?;
+        let unreadable = || format!("cannot read {}", self.file.display());
+        let wrapped = WrappedKeyFile::parse(&bytes);
+        if self.fingerprint.is_some() || !matches!(wrapped, Err(BadImport::OtherFile { .. })) {
+            let file = wrapped.with_context(unreadable)?;
+            anyhow::ensure!(self.public_key.is_none(), UsageError("a wrapped key takes --fingerprint".into()));
+            return hsm_import::import(&self, client, store, &file).await;
+        }
+        let file = SplitFile::parse(&bytes).with_context(unreadable)?;
         let name = &file.params.target.name;
         let in_file = hex::encode(&file.params.public_key);
         anyhow::ensure!(
@@ -160,13 +191,7 @@ impl Import {
         );
         if self.dry_run {
             let check = check(client, &file, out).await?;
-            let verdict = if check.needs_approval { "The import needs approval." } else { "The import is permitted." };
-            let text = format!(
-                "{}\nEvery signer has decrypted and checked its share. {verdict}\nDry run: nothing was changed.",
-                check.summary
-            );
-            let json = json!({ "dry_run": true, "key": name, "summary": check.summary, "needs_approval": check.needs_approval });
-            return Ok(CommandOutput::success(text, json));
+            return Ok(dry_run_output(name, &check, "Every signer has decrypted and checked its share."));
         }
         // Approvers should not be asked about a file that some node will refuse. A repeated request is not checked,
         // because it may have completed.
@@ -193,6 +218,14 @@ impl Import {
             ),
         ]))
     }
+}
+
+pub(super) fn dry_run_output(name: &KeyName, check: &ImportCheck, what_was_checked: &str) -> CommandOutput {
+    let verdict = if check.needs_approval { "The import needs approval." } else { "The import is permitted." };
+    let text = format!("{}\n{what_was_checked} {verdict}\nDry run: nothing was changed.", check.summary);
+    let json =
+        json!({ "dry_run": true, "key": name, "summary": check.summary, "needs_approval": check.needs_approval });
+    CommandOutput::success(text, json)
 }
 
 /// Has every signer check the import. A refused name may mean that an earlier import has succeeded, which needs no

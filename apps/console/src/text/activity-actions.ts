@@ -10,6 +10,8 @@ export const activityActions = {
   "done create_hsm_key": ["Created HSM key {0}", "已创建 HSM 密钥 {0}"],
   "action import_key": ["Import key {0}", "导入密钥 {0}"],
   "done import_key": ["Imported key {0}", "已导入密钥 {0}"],
+  "action import_hsm_key": ["Import HSM key {0}", "导入 HSM 密钥 {0}"],
+  "done import_hsm_key": ["Imported HSM key {0}", "已导入 HSM 密钥 {0}"],
   "action refresh_key": ["Refresh the shares of key {0}", "刷新密钥 {0} 的分片"],
   "done refresh_key": ["Refreshed the shares of key {0}", "已刷新密钥 {0} 的分片"],
   "action repair_key": ["Repair a lost share of key {0}", "修复密钥 {0} 丢失的分片"],

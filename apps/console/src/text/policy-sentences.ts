@@ -73,6 +73,7 @@ export const sentences = {
   "s.using rewrap": ["rewrap data keys", "重新封装数据密钥"],
   "s.managing create_key": ["create", "创建"],
   "s.managing import_key": ["import", "导入"],
+  "s.managing import_hsm_key": ["import into an HSM", "向 HSM 导入"],
   "s.managing retire_key": ["retire", "停用"],
   "s.managing destroy_key": ["destroy", "销毁"],
   "s.shares refresh_key": ["refresh", "刷新"],

@@ -198,9 +198,11 @@ fn overview(user: &ConsoleUser, key: &Key, reports: &[Balances]) -> Overview {
             imported: record.imported,
             ..common(record.scheme.as_str(), record.purpose.as_str())
         },
-        Record::Hsm(record) => {
-            Overview { home: Some(record.home.clone()), ..common(record.algorithm(), record.purpose.as_str()) }
-        }
+        Record::Hsm(record) => Overview {
+            home: Some(record.home.clone()),
+            imported: record.imported,
+            ..common(record.algorithm(), record.purpose.as_str())
+        },
     }
 }
 

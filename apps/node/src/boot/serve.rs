@@ -311,7 +311,11 @@ async fn run_housekeeping(node: Arc<Node>) {
         // Each pending key waits for every hung peer, which must not delay heartbeats and freezes.
         if key_sync.as_ref().is_none_or(tokio::task::JoinHandle::is_finished) {
             let keys = node.key.clone();
-            key_sync = Some(tokio::spawn(async move { key::sync_pending(&keys).await }));
+            key_sync = Some(tokio::spawn(async move {
+                key::sync_pending(&keys).await;
+                key::held::find_abandoned(&keys).await;
+                key::hsm_import::one_time_keys::destroy_finished(&keys).await;
+            }));
         }
         key::import::one_time_keys::erase_finished(&node.key);
         key::names::gossip_names(&node.key).await;

@@ -1,12 +1,14 @@
 //! Creates keys. A threshold key exists only if all signers of the roster admit the request, generate the key and
-//! certify it. `hsm` creates HSM keys, and `import` imports existing keys. `join` takes part in a key generation or
-//! import that another node leads.
+//! certify it. `hsm` creates HSM keys, and `import` and `hsm_import` import existing keys. `join` takes part in a key
+//! generation or import that another node leads.
 //!
 //! A key is pending on a node that has stored its share but does not have the quorum certificate yet.
 
 mod abandoned;
 pub mod encode;
+pub mod held;
 pub mod hsm;
+pub mod hsm_import;
 pub mod import;
 pub mod join;
 pub mod names;
@@ -40,7 +42,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tally_domain::key::{KeyCertificate, KeyRecord, KeyState};
 use tally_domain::share::ShareState;
-use tally_domain::{Action, Intent, KeyName, KeySpec, NodeName, PartyIndex, Reason, Refusal};
+use tally_domain::{ActionKind, Intent, KeyName, KeySpec, NodeName, PartyIndex, Reason, Refusal, RequestId};
 use tally_proto::v1;
 use tally_signer::admit::{VerifiedIntent, admit_create};
 use tally_signer::keygen_session::{CreatedKey, KeygenInputs, KeygenSession, activate_batch};
@@ -64,7 +66,10 @@ pub struct KeyContext {
     sign: Arc<SignContext>,
     /// The keys to which the shares of imports are encrypted.
     pub one_time_keys: import::one_time_keys::OneTimeKeys,
-    /// Held for the whole of an import's session.
+    hsm_one_time_keys: hsm_import::one_time_keys::Cache,
+    /// The pending imports of HSM keys that can no longer complete.
+    abandoned_imports: parking_lot::Mutex<HashSet<KeyName>>,
+    /// Held from an import's check for duplicates until its record is stored.
     import_lock: Arc<tokio::sync::Mutex<()>>,
     names_in_use: replacement::NamesInUse,
     /// The keys that this process's latest session for their name has generated and left pending.
@@ -92,6 +97,8 @@ impl KeyContext {
             vault: vault.clone(),
             sign: sign.clone(),
             one_time_keys: Default::default(),
+            hsm_one_time_keys: Default::default(),
+            abandoned_imports: Default::default(),
             import_lock: Arc::default(),
             names_in_use: Default::default(),
             never_retried: Default::default(),
@@ -105,7 +112,7 @@ impl KeyContext {
 /// A [`Refusal`].
 pub async fn create(ctx: Arc<KeyContext>, call: Call) -> Result<v1::CreateKeyResponse, Refusal> {
     let request = call.verify_any().await?;
-    let (mut key, rule) = if request.verified.intent().action == Action::CreateHsmKey {
+    let (mut key, rule) = if request.verified.intent().action_kind() == ActionKind::CreateHsmKey {
         hsm::create(ctx.clone(), request).await.map(|(entry, rule)| (encode::hsm_key_to_proto(&entry), rule))?
     } else {
         ctx.check_signer()?;
@@ -256,14 +263,15 @@ fn name_conflict(ctx: &KeyContext, intent: &Intent) -> Option<Refusal> {
     match state {
         KeyState::Pending if is_same_tenant && record.request_id == intent.request_id => None,
         // The request that left the key pending can still complete it; no other request may take its name.
-        KeyState::Pending if is_same_tenant => {
-            let detail = "an unfinished request has this name; send that request again, or choose another name if it \
-                 has expired or was rejected or cancelled";
-            let refusal = Refusal::new(Reason::KeyExists).with("pending_request", record.request_id.to_string());
-            Some(refusal.with("detail", detail))
-        }
+        KeyState::Pending if is_same_tenant => Some(name_is_pending(record.request_id)),
         _ => Some(Reason::KeyExists.into()),
     }
+}
+
+fn name_is_pending(request: RequestId) -> Refusal {
+    let detail = "an unfinished request has this name; send that request again, or choose another name if it has \
+                  expired or was rejected or cancelled";
+    Refusal::new(Reason::KeyExists).with("pending_request", request.to_string()).with("detail", detail)
 }
 
 /// All share-holders of a new key: the roster's signers, numbered in the roster's order.

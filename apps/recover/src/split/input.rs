@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 /// The longest line that a Linux terminal passes on.
 const LINE_MAX_BYTES: usize = 4096;
 
-const NOT_AN_ARGUMENT: &str =
+pub const NOT_AN_ARGUMENT: &str =
     "Specify a file name, never the secret itself. If you typed a secret, remove it from the shell history";
 
 /// The options that locate the wallet's secrets.
@@ -63,7 +63,7 @@ impl SecretArgs {
 }
 
 /// If the file cannot be opened, the error omits its name, because the name may be the secret itself.
-fn read_file(path: &Path, what: &str) -> anyhow::Result<Zeroizing<Vec<u8>>> {
+pub fn read_file(path: &Path, what: &str) -> anyhow::Result<Zeroizing<Vec<u8>>> {
     let file = match File::open(path) {
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidFilename) => {
             bail!("the {what} does not exist. {NOT_AN_ARGUMENT}")
@@ -90,13 +90,13 @@ fn prompt_for_key() -> anyhow::Result<KeyFile> {
 }
 
 /// Opens the terminal directly, because the buffer of standard input would retain the secret.
-fn open_terminal(alternative: &str) -> anyhow::Result<File> {
+pub fn open_terminal(alternative: &str) -> anyhow::Result<File> {
     let advice = || format!("no terminal is available for entering the secret: specify {alternative}");
     ensure!(std::io::stdin().is_terminal(), advice());
     OpenOptions::new().read(true).write(true).open("/dev/tty").with_context(advice)
 }
 
-fn read_hidden(terminal: &mut File, prompt: &str) -> anyhow::Result<Zeroizing<Vec<u8>>> {
+pub fn read_hidden(terminal: &mut File, prompt: &str) -> anyhow::Result<Zeroizing<Vec<u8>>> {
     let original = tcgetattr(&*terminal)?;
     let mut hidden = original.clone();
     hidden.local_modes.remove(LocalModes::ECHO);

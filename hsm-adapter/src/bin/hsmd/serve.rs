@@ -21,7 +21,8 @@ use tally_hsm_adapter::internals::{LocalPartner, OpDeadline, PAIRING, PAIRING_TI
 use tally_hsm_adapter::{Config, Pkcs11Hsm, provision};
 use tally_ports::Pending;
 use tally_ports::hsm::{
-    BackupHsm, Hsm, HsmError, IndexKeyId, KekId, ObjectId, PlainRow, SealedRow, SealingKeyId, VaultHsm,
+    BackupHsm, Hsm, HsmError, ImportHsm, IndexKeyId, KekId, ObjectId, OneTimeKeyId, PlainRow, SealedRow, SealingKeyId,
+    VaultHsm,
 };
 use tasks::Tasks;
 
@@ -183,6 +184,15 @@ fn dispatch(hsm: &Pkcs11Hsm, request: Request<'_>, reply: Reply) -> Result<Pendi
         }
         Request::RestoreKey { key, carrier, wrapped } => {
             reply.send_when_ready(hsm.restore_key(key.try_into()?, carrier.to_secret(), wrapped.to_vec()))
+        }
+        Request::CreateOneTimeKey { id, scheme } => {
+            reply.send_when_ready(hsm.create_one_time_key(OneTimeKeyId(id), parse_scheme(scheme)?))
+        }
+        Request::OneTimeKeys => reply.send_when_ready(hsm.one_time_keys()),
+        Request::DestroyOneTimeKey { id } => reply.send_when_ready(hsm.destroy_one_time_key(OneTimeKeyId(id))),
+        Request::CheckWrappedKey(key) => reply.send_when_ready(hsm.check_wrapped_key(key.try_into()?)),
+        Request::ImportSigningKey { id, key, modulus } => {
+            reply.send_when_ready(hsm.import_signing_key(ObjectId(id), key.try_into()?, modulus.to_vec()))
         }
         Request::SealRows { key, rows } => {
             let rows = rows.into_iter().map(|(aad, row)| PlainRow { aad: aad.to_vec(), plaintext: row.to_secret() });

@@ -6,6 +6,7 @@ use tally_audit::event::EventBody;
 use tally_audit_verify::verify::Problem;
 use tally_domain::key::KeyRecord;
 use tally_domain::key::change::{ShareChange, ShareChangeParams};
+use tally_domain::key::import::HsmImportParams;
 use tally_domain::*;
 
 /// The problems of a log in which node 1 permits these intents, and then logs the entries.
@@ -67,4 +68,30 @@ fn a_node_that_only_learns_of_a_key_needs_no_permit() {
         w.hsm_active(&peers, &[0, 1]),
     ];
     assert_eq!(problems(&w, &[], &entries), []);
+}
+
+#[test]
+fn an_hsm_key_is_marked_as_imported_exactly_if_its_import_was_permitted() {
+    let w = World::new();
+    let generated = w.hsm_record(HOT, 0, 200);
+    let imported = HsmKeyRecord { imported: true, ..generated.clone() };
+    let spec = ExactHsmKeySpec::new(ExactHsmScheme::EcdsaP256, imported.purpose, imported.home.clone()).unwrap();
+    let params = HsmImportParams { spec, public_key: imported.public_key().unwrap().clone() };
+    let create = Intent { action: Action::CreateHsmKey, ..w.intent(200, HOT) };
+    let import = Intent {
+        kind: ExactAction::KIND,
+        content: HsmImportParams::ACTION.encode(params.to_bytes()),
+        path: DerivationPath::default(),
+        chain: String::new(),
+        ..create.clone()
+    };
+    let check = |intent: &Intent, record: &HsmKeyRecord| {
+        problems(&w, std::slice::from_ref(intent), &[EventBody::HsmKeyPending { record: record.to_bytes() }])
+    };
+    assert_eq!(check(&import, &imported), []);
+    let unpermitted = Problem::KeyNotPermitted { key: key_name(HOT) };
+    assert!(check(&create, &imported).contains(&unpermitted));
+    assert!(check(&import, &generated).contains(&unpermitted));
+    let other_key = HsmKeyRecord { material: w.hsm_record(HOT, 0, 7).material, ..imported };
+    assert_eq!(check(&import, &other_key), [Problem::ImportMismatch { key: key_name(HOT) }]);
 }

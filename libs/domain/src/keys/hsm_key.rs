@@ -51,6 +51,8 @@ pub struct HsmKeyRecord {
     pub home: NodeName,
     /// Public facts about the key itself.
     pub material: Material,
+    /// Whether this is a signing key that was imported, and has therefore existed outside the HSM.
+    pub imported: bool,
 }
 
 /// Public facts about a key, as it was made.
@@ -126,6 +128,7 @@ impl HsmKeyRecord {
             request_id: self.request_id.0.to_vec(),
             purpose: self.purpose.number(),
             home: self.home.as_str().into(),
+            imported: self.imported,
             ..HsmKeyRecordBody::default()
         };
         match &self.material {
@@ -153,6 +156,9 @@ impl HsmKeyRecord {
 
     fn from_body(b: &HsmKeyRecordBody) -> Option<Self> {
         let purpose = ExactPurpose::from_number(b.purpose)?;
+        if b.imported && b.public_key.is_empty() {
+            return None;
+        }
         Some(Self {
             cluster: ClusterId::parse(&b.cluster).ok()?,
             name: KeyName::parse(&b.name).ok()?,
@@ -160,6 +166,7 @@ impl HsmKeyRecord {
             request_id: RequestId::from_slice(&b.request_id)?,
             purpose,
             home: NodeName::parse(&b.home).ok()?,
+            imported: b.imported,
             material: match purpose {
                 ExactPurpose::Wrap => kek_material(b)?,
                 ExactPurpose::Tokenize => tokens_material(b)?,

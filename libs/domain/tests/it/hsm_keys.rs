@@ -59,6 +59,7 @@ fn record(home: u8, seed: u8) -> HsmKeyRecord {
         purpose: ExactPurpose::Message,
         home: name(home),
         material: Material::Signing(PublicKey::P256(*key.verifying_key()).into()),
+        imported: false,
     }
 }
 

@@ -270,7 +270,7 @@ pub struct PathBody {
 /// The content of the exact action `sign_jwt`, whose category is `sign`. The public API calls it `tally.v1.JwtBody`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JwtBody {
-    /// The header's `alg`: ES256, RS256 or PS256. It must be the algorithm of the key's scheme.
+    /// The header's `alg`: ES256, ES384, RS256 or PS256. It must be the algorithm of the key's scheme.
     #[prost(string, tag = "1")]
     pub algorithm: ::prost::alloc::string::String,
     /// The header's `typ`, or empty.
@@ -294,7 +294,7 @@ pub struct JwtBody {
     /// The names of all claims except iss, aud, sub, iat, exp and jti, sorted by their bytes.
     #[prost(string, repeated, tag = "8")]
     pub claims: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The SHA-256 of the signing input.
+    /// The SHA-256 of the signing input, or for ES384 its SHA-384.
     #[prost(bytes = "vec", tag = "9")]
     pub digest: ::prost::alloc::vec::Vec<u8>,
 }
@@ -517,11 +517,12 @@ pub struct ExportBody {
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HsmKeySpecBody {
     /// 1 = ecdsa-p256, 2 = ecdsa-secp256k1, 3 = ed25519, 4 = rsa-3072 (PSS), 5 = rsa-3072-pkcs1 (PKCS#1 v1.5, from
-    /// bundle edition 3).
+    /// bundle edition 3). From edition 4: 6 = ecdsa-p384, 7 = rsa-2048, 8 = rsa-2048-pkcs1, 9 = rsa-4096,
+    /// 10 = rsa-4096-pkcs1.
     #[prost(uint32, tag = "1")]
     pub scheme: u32,
     /// 1 = transaction (EVM and Bitcoin: ecdsa-secp256k1, Solana: ed25519), 2 = message, 3 = raw, 6 = jwt (from bundle
-    /// edition 3, with ecdsa-p256 or an RSA scheme). For a jwt key, `IntentBody.purpose` is 2.
+    /// edition 3, with ecdsa-p256, ecdsa-p384 or an RSA scheme). For a jwt key, `IntentBody.purpose` is 2.
     #[prost(uint32, tag = "2")]
     pub purpose: u32,
     /// The name of the home node, whose HSM will hold the key.
@@ -622,6 +623,54 @@ pub struct SplitFileBody {
     #[prost(bytes = "vec", repeated, tag = "2")]
     pub shares: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
 }
+/// The content of the request file for an import into an HSM: the public half of a one-time key in that HSM.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HsmImportRequestBody {
+    /// The cluster.
+    #[prost(string, tag = "1")]
+    pub cluster: ::prost::alloc::string::String,
+    /// The tenant that will own the key.
+    #[prost(string, tag = "2")]
+    pub tenant: ::prost::alloc::string::String,
+    /// The key's name.
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    /// An encoded `HsmKeySpecBody`.
+    #[prost(bytes = "vec", tag = "4")]
+    pub spec: ::prost::alloc::vec::Vec<u8>,
+    /// The RSA modulus of the one-time key, big-endian. The exponent is 65537.
+    #[prost(bytes = "vec", tag = "5")]
+    pub modulus: ::prost::alloc::vec::Vec<u8>,
+    /// The time at which the one-time key expires, in Unix milliseconds.
+    #[prost(uint64, tag = "6")]
+    pub expires_at_ms: u64,
+}
+/// The content of the exact action `import_hsm_key`, whose category is `create_hsm_key`. Everything in it is public.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImportHsmKeyBody {
+    /// An encoded `HsmKeySpecBody`.
+    #[prost(bytes = "vec", tag = "1")]
+    pub spec: ::prost::alloc::vec::Vec<u8>,
+    /// The SubjectPublicKeyInfo of the key, in DER.
+    #[prost(bytes = "vec", tag = "2")]
+    pub public_key: ::prost::alloc::vec::Vec<u8>,
+}
+/// The content of a wrapped key file.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WrappedKeyFileBody {
+    /// The request for which the key was wrapped.
+    #[prost(message, optional, tag = "1")]
+    pub request: ::core::option::Option<HsmImportRequestBody>,
+    /// The SubjectPublicKeyInfo of the key, in DER.
+    #[prost(bytes = "vec", tag = "2")]
+    pub public_key: ::prost::alloc::vec::Vec<u8>,
+    /// A fresh AES-256 key, encrypted to the one-time key: RSA-OAEP with SHA-1 and no label.
+    #[prost(bytes = "vec", tag = "3")]
+    pub carrier: ::prost::alloc::vec::Vec<u8>,
+    /// The private key in PKCS #8, wrapped under that AES key with AES-KWP (RFC 5649).
+    #[prost(bytes = "vec", tag = "4")]
+    pub wrapped: ::prost::alloc::vec::Vec<u8>,
+}
 /// The public record of a threshold key in one epoch.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeyRecordBody {
@@ -707,6 +756,9 @@ pub struct HsmKeyRecordBody {
     /// The SHA-256 of a token domain's specification. Empty for other keys.
     #[prost(bytes = "vec", tag = "11")]
     pub spec: ::prost::alloc::vec::Vec<u8>,
+    /// Whether the signing key was imported, and has therefore existed outside the HSM. Written only from edition 4.
+    #[prost(bool, tag = "12")]
+    pub imported: bool,
 }
 /// A node's vote to retire or destroy a key.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

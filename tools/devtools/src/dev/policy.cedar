@@ -156,7 +156,7 @@ permit (principal in Group::"payouts", action == Action::"sign_raw", resource ==
 permit (principal in Group::"operators", action == Action::"create_key", resource);
 
 @id("operators-import-keys")
-permit (principal in Group::"operators", action == Action::"import_key", resource);
+permit (principal in Group::"operators", action in [Action::"import_key", Action::"import_hsm_key"], resource);
 
 @id("operators-change-shares")
 permit (principal in Group::"operators", action in [Action::"refresh_key", Action::"repair_key", Action::"reshare_key"], resource);

@@ -101,7 +101,9 @@ impl Keys {
             name: name.clone(),
             tenant: record.tenant().clone(),
             wallet: record.wallet(),
-            is_from_outside: *lacks_creation || matches!(record, Record::Threshold(key) if key.imported),
+            is_from_outside: *lacks_creation
+                || matches!(record, Record::Threshold(key) if key.imported)
+                || matches!(record, Record::Hsm(key) if key.imported),
         };
         self.histories.iter().map(watched).collect()
     }

@@ -104,6 +104,7 @@ fn an_hsm_signature_must_cover_a_clients_intent_and_needs_the_home_nodes_log() {
             purpose: ExactPurpose::Message,
             home: cluster.nodes[1].name.clone(),
             material: Material::Signing(PublicKey::from_key(HsmScheme::Ed25519, &public_key(&key)).unwrap().into()),
+            imported: false,
         };
         let certificate = HsmKeyCertificate { signed_records: cluster.sign(ALL, |key, cert| record.sign(key, cert)) };
         cluster.log(ALL, EventBody::HsmKeyActive { certificate });

@@ -140,6 +140,7 @@ export const administration: Rules = {
     ["shares held by {names}", "分片由 {0} 持有"],
     ["in the HSM of {name}", "位于 {0} 的 HSM 中"],
     ["public key {code}", "公钥 {0}"],
+    ["fingerprint of the public key: {code}", "公钥指纹：{0}"],
     ["chain code {code}", "链码 {0}"],
     ["xpub{name}", "xpub{0}"],
     ["address {address}", "地址 {0}"],

@@ -10,8 +10,8 @@ use super::{check_backup_dir, record};
 use crate::features::hsm_backup::HsmBackupContext;
 use crate::telemetry::causes::tampered;
 use tally_backup_format::RecoveryKey;
-use tally_domain::{ExactHsmScheme, HsmPublicKey, Reason, Refusal};
-use tally_ports::hsm::{GeneratedKek, HomeKey, HsmError, KekId, ObjectId, RecoverableKey, VaultKey};
+use tally_domain::{ExactHsmScheme, HsmKeyRecord, HsmPublicKey, Reason, Refusal};
+use tally_ports::hsm::{GeneratedKek, HomeKey, HsmError, KekId, ObjectId, RecoverableKey, VaultKey, WrappedSigningKey};
 use tally_ports::store::hsm_backup::{BackupWrite, KeyCopy};
 
 type CreateResult<T> = Result<Result<T, HsmError>, Refusal>;
@@ -61,6 +61,20 @@ pub async fn signing_key(ctx: &HsmBackupContext, id: ObjectId, scheme: ExactHsmS
     })
 }
 
+/// Stores an imported signing key, and starts its backup. Every step can be repeated.
+pub async fn imported_key(ctx: &HsmBackupContext, key: &HsmKeyRecord, source: WrappedSigningKey) -> CreateResult<()> {
+    let recovery_key = &ctx.backup.backups().target().ok_or(Reason::BackupFailed)?.key;
+    let id = key.object();
+    if ctx.vault_store.key_copy(&id.0)?.is_none() {
+        let home_key = HomeKey::Signing(id, source.public_key.scheme());
+        match ctx.hsm.import_signing_key(id, source, recovery_key.modulus().to_vec()).await {
+            Ok(imported) => store_copy(ctx, home_key, recovery_key, &imported).await?,
+            Err(error) => return Ok(Err(error)),
+        }
+    }
+    record(ctx, BackupWrite::Maintain(key.name.clone())).await.map(Ok)
+}
+
 async fn create_with_backup_copy(
     ctx: &HsmBackupContext,
     key: HomeKey,
@@ -70,14 +84,23 @@ async fn create_with_backup_copy(
     check_backup_dir(ctx)?;
     let created = ctx.hsm.create_recoverable(key, recovery_key.modulus().to_vec()).await;
     if let Ok(created) = &created {
-        let copy = KeyCopy {
-            object: key.object().to_vec(),
-            recovery_key: recovery_key.id().0.to_vec(),
-            carrier: created.carrier.clone(),
-            wrapped: created.wrapped.clone(),
-            public_key: created.public_key.as_ref().map(HsmPublicKey::to_spki).unwrap_or_default(),
-        };
-        record(ctx, BackupWrite::PutCopy(copy)).await?;
+        store_copy(ctx, key, recovery_key, created).await?;
     }
     Ok(created)
+}
+
+async fn store_copy(
+    ctx: &HsmBackupContext,
+    key: HomeKey,
+    recovery_key: &RecoveryKey,
+    created: &RecoverableKey,
+) -> Result<(), Refusal> {
+    let copy = KeyCopy {
+        object: key.object().to_vec(),
+        recovery_key: recovery_key.id().0.to_vec(),
+        carrier: created.carrier.clone(),
+        wrapped: created.wrapped.clone(),
+        public_key: created.public_key.as_ref().map(HsmPublicKey::to_spki).unwrap_or_default(),
+    };
+    record(ctx, BackupWrite::PutCopy(copy)).await
 }

@@ -48,6 +48,8 @@ pub(super) fn report(writer: &BackupWriter) {
     former_files.retain(|stored| is_hsm_backup(stored.label.kind) && !writer.is_own_file(stored));
     let mut home_keys = ctx.hsm_keys.all();
     home_keys.retain(|entry| entry.record.home == *ctx.name() && ctx.retirements.get(&entry.record.name).is_none());
+    // An unfinished import may have no key in the HSM yet.
+    home_keys.retain(|entry| !entry.record.imported || entry.certificate.is_some());
     home_keys.retain(|entry| domain(writer, &entry.record).is_none_or(|domain| domain.state != DomainState::Deleted));
     for kind in [BackupKind::Kek, BackupKind::Domain, BackupKind::HsmSigningKey] {
         let item = |record: &HsmKeyRecord| BackupItem {

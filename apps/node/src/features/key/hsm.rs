@@ -43,7 +43,7 @@ pub async fn create(ctx: Arc<KeyContext>, request: Request) -> Result<(HsmKeyEnt
 }
 
 /// Admits the request if the name is free or already belongs to this request's key.
-fn admit(ctx: &KeyContext, verified: VerifiedIntent, _: Option<&[u8]>) -> Admitted<CreateHsmKey> {
+pub(super) fn admit(ctx: &KeyContext, verified: VerifiedIntent, _: Option<&[u8]>) -> Admitted<CreateHsmKey> {
     let intent = verified.intent();
     let is_from_this_request =
         |entry: &HsmKeyEntry| (&entry.record.tenant, entry.record.request_id) == (&intent.tenant, intent.request_id);
@@ -54,7 +54,7 @@ fn admit(ctx: &KeyContext, verified: VerifiedIntent, _: Option<&[u8]>) -> Admitt
     Ok((admit_create_hsm(verified, conflict, ctx.name(), &ctx.freezes.ledger(), &ctx.bundle(), now())?, CreateHsmKey))
 }
 
-struct CreateHsmKey;
+pub(super) struct CreateHsmKey;
 
 impl Work for CreateHsmKey {
     type Context = KeyContext;
@@ -84,24 +84,35 @@ impl Work for CreateHsmKey {
         };
         hsm_backup::wait_until_saved(&ctx.hsm_backup, &record.name).await?;
         let certificate = certify(ctx, &cleared, &record).await?;
-        running.complete(activate_batch(&record, &certificate, &ctx.boot, now()), record.to_bytes()).await?;
-        tracing::info!(key = %record.name, algorithm = record.algorithm(), "key is active in the HSM");
-        let entry = ctx.hsm_keys.put(record, Some(certificate));
-        if cleared.approvals().is_empty() {
-            let ctx = ctx.clone();
-            let active = entry.clone();
-            tokio::spawn(async move { names::announce(&ctx, &active).await });
-        } else {
-            // A peer accepts the result only if it has the quorum certificate.
-            names::announce(ctx, &entry).await;
-            running.announce_if_approved(&entry.record.to_bytes());
-        }
-        Ok((entry, cleared.rule().to_owned()))
+        activate(ctx, &cleared, running, record, certificate).await
     }
 
     fn is_refusal(reason: Reason) -> bool {
         reason == Reason::KeyExists
     }
+}
+
+/// Activates a certified key, completes its request, and tells the peers. Returns the key and the permitting rule.
+pub(super) async fn activate(
+    ctx: &Arc<KeyContext>,
+    cleared: &ClearedPermit<RequestedKey>,
+    running: &RunningRequest,
+    record: HsmKeyRecord,
+    certificate: HsmKeyCertificate,
+) -> Result<(HsmKeyEntry, String), Refusal> {
+    running.complete(activate_batch(&record, &certificate, &ctx.boot, now()), record.to_bytes()).await?;
+    tracing::info!(key = %record.name, algorithm = record.algorithm(), "key is active in the HSM");
+    let entry = ctx.hsm_keys.put(record, Some(certificate));
+    if cleared.approvals().is_empty() {
+        let ctx = ctx.clone();
+        let active = entry.clone();
+        tokio::spawn(async move { names::announce(&ctx, &active).await });
+    } else {
+        // A peer accepts the result only if it has the quorum certificate.
+        names::announce(ctx, &entry).await;
+        running.announce_if_approved(&entry.record.to_bytes());
+    }
+    Ok((entry, cleared.rule().to_owned()))
 }
 
 /// Decides whether this node votes for the name of another node's key. Logs the decision, unless it is a permit that
@@ -136,6 +147,7 @@ async fn generate_and_register(
             ctx.hsm_keys.put(record.clone(), None);
             Ok(record)
         }
+        RequestedKey::Imported(_) => Err(Refusal::malformed("action")),
         RequestedKey::Kek { .. } => {
             let (id, created) = kek::create_in_hsm(&ctx.kek).await?;
             let record = cleared.record(Material::Kek { id, check_value: created.check_value }, &ctx.boot)?;
@@ -173,7 +185,7 @@ async fn signing_key(ctx: &Arc<KeyContext>, id: ObjectId, scheme: ExactHsmScheme
 }
 
 /// Collects signed messages from a majority of nodes, including this one, that the name belongs to this key.
-async fn certify(
+pub(super) async fn certify(
     ctx: &Arc<KeyContext>,
     cleared: &ClearedPermit<RequestedKey>,
     record: &HsmKeyRecord,

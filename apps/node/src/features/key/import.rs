@@ -6,7 +6,7 @@
 
 pub mod one_time_keys;
 
-use super::{KeyContext, KeySource, encode, lead, sync_key};
+use super::{KeyContext, KeySource, encode, held, lead, sync_key};
 use crate::blocking;
 use crate::clock::now;
 use crate::features::backup;
@@ -14,7 +14,6 @@ use crate::features::log::history;
 use crate::pipeline::{self, ActionLock, Admitted, Call, RunningRequest, Work};
 use crate::randomness::fresh_rng;
 use crate::state::keys::KeyEntry;
-use crate::telemetry::causes::tampered;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +23,7 @@ use tally_domain::{ActionKind, ClientId, Intent, KeyName, NodeName, Reason, Refu
 use tally_mpc::import::DealtShare;
 use tally_proto::v1;
 use tally_signer::admit::VerifiedIntent;
-use tally_signer::import::{ImportKey, admit_import, check_not_held, check_share, dry_run, invalid};
+use tally_signer::import::{ImportKey, admit_import, check_share, dry_run, invalid};
 use tally_signer::keygen_session::{CreatedKey, ImportInputs, KeygenSession};
 use tally_signer::request::ClearedPermit;
 use tally_signer::session::{self, Members};
@@ -83,17 +82,7 @@ impl Import {
             let name = &params.target.name;
             check_name(ctx, name, |pending| pending.is_import_of(&params.target.tenant, &params.public_key))?;
             self.own_share(ctx, params)?;
-            // A failed session may leave its pending key only in the store. A key without a share may be only in memory.
-            let mut others: BTreeMap<_, _> =
-                ctx.keys.all().into_iter().map(|entry| (entry.record.name.clone(), entry.record)).collect();
-            for row in ctx.store.keys()? {
-                let record = KeyRecord::from_bytes(&row.record).map_err(tampered("a key's record"))?;
-                others.insert(record.name.clone(), Arc::new(record));
-            }
-            others.remove(name);
-            let others = others.values().map(|record| &**record).collect::<Vec<_>>();
-            let in_hsms = ctx.hsm_keys.all();
-            check_not_held(params, &others, in_hsms.iter().map(|entry| &*entry.record))
+            held::check_threshold_key(ctx, params)
         })
     }
 
@@ -104,7 +93,11 @@ impl Import {
 }
 
 /// Checks that a name is free, or has only a pending key that this import may replace.
-fn check_name(ctx: &KeyContext, name: &KeyName, may_replace: impl FnOnce(&KeyRecord) -> bool) -> Result<(), Refusal> {
+pub(super) fn check_name(
+    ctx: &KeyContext,
+    name: &KeyName,
+    may_replace: impl FnOnce(&KeyRecord) -> bool,
+) -> Result<(), Refusal> {
     let is_replaceable = |record: &[u8]| KeyRecord::from_bytes(record).is_ok_and(|key| may_replace(&key));
     let is_free = ctx.keys.get(name).is_none_or(|entry| entry.state == KeyState::Pending)
         && ctx.store.key(name)?.is_none_or(|row| row.state == KeyState::Pending && is_replaceable(&row.record));

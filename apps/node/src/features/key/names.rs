@@ -4,7 +4,7 @@
 
 use crate::clock::now;
 use crate::features::bundle::leader_bundle;
-use crate::features::key::{KeyContext, hsm};
+use crate::features::key::{KeyContext, held, hsm};
 use crate::net::wire;
 use crate::pipeline::Request;
 use crate::pipeline::request::{self, decisions};
@@ -103,6 +103,8 @@ async fn assign_name(
     if !is_certified && verified.edition() >= Edition::Three {
         hsm::admit_vote(ctx, announced).await?;
     }
+    let _import_lock =
+        if record.imported && !is_certified { Some(held::lock_unless_held(ctx, record).await?) } else { None };
     let batch = register_name_batch(verified, record, &ctx.boot, now());
     let mut batch = if is_certified { batch } else { unless_frozen(unless_closed(batch, verified), &record.name) };
     batch.log_entries.insert(0, decisions::received_entry(ctx, verified, origin.clone()));
@@ -168,7 +170,7 @@ fn records_with_home_first(
     signed_records
 }
 
-fn stored_intent(ctx: &KeyContext, entry: &HsmKeyEntry) -> Result<Envelope, Refusal> {
+pub(super) fn stored_intent(ctx: &KeyContext, entry: &HsmKeyEntry) -> Result<Envelope, Refusal> {
     let row = ctx.store.hsm_key(&entry.record.name)?.ok_or(Reason::Tampered)?;
     Ok(Envelope::decode(row.intent.as_slice()).map_err(tampered("an intent"))?)
 }

@@ -9,9 +9,9 @@ use tally_domain::token::Fingerprint;
 use tally_domain::{ExactHsmScheme, HsmPublicKey, SecretBytes};
 use tally_ports::Pending;
 use tally_ports::hsm::{
-    BackupHsm, DataKey, GeneratedKek, HomeKey, Hsm, HsmError, HsmStatus, IndexKeyId, InstalledKey, KekId,
-    KeyCheckValue, ObjectId, PlainRow, RecoverableKey, RowCiphertext, SealParams, SealedRow, SealingKeyId, StrictKey,
-    VaultHsm, VaultKey,
+    BackupHsm, DataKey, GeneratedKek, HomeKey, Hsm, HsmError, HsmStatus, ImportHsm, IndexKeyId, InstalledKey, KekId,
+    KeyCheckValue, ObjectId, OneTimeKeyId, OneTimePublicKey, PlainRow, RecoverableKey, RowCiphertext, SealParams,
+    SealedRow, SealingKeyId, StrictKey, VaultHsm, VaultKey, WrappedSigningKey,
 };
 
 /// An HSM whose calls are counted and timed.
@@ -155,5 +155,32 @@ impl BackupHsm for MeteredHsm {
         wrapped: Vec<u8>,
     ) -> Pending<Result<InstalledKey, HsmError>> {
         self.timed("restore_key", self.inner.restore_key(key, carrier, wrapped))
+    }
+}
+
+impl ImportHsm for MeteredHsm {
+    fn create_one_time_key(&self, id: OneTimeKeyId, scheme: ExactHsmScheme) -> Pending<Result<(), HsmError>> {
+        self.timed("create_one_time_key", self.inner.create_one_time_key(id, scheme))
+    }
+
+    fn one_time_keys(&self) -> Pending<Result<Vec<OneTimePublicKey>, HsmError>> {
+        self.timed("one_time_keys", self.inner.one_time_keys())
+    }
+
+    fn destroy_one_time_key(&self, id: OneTimeKeyId) -> Pending<Result<(), HsmError>> {
+        self.timed("destroy_one_time_key", self.inner.destroy_one_time_key(id))
+    }
+
+    fn check_wrapped_key(&self, key: WrappedSigningKey) -> Pending<Result<(), HsmError>> {
+        self.timed("check_wrapped_key", self.inner.check_wrapped_key(key))
+    }
+
+    fn import_signing_key(
+        &self,
+        id: ObjectId,
+        key: WrappedSigningKey,
+        modulus: Vec<u8>,
+    ) -> Pending<Result<RecoverableKey, HsmError>> {
+        self.timed("import_signing_key", self.inner.import_signing_key(id, key, modulus))
     }
 }

@@ -17,6 +17,7 @@ impl World {
             purpose: ExactPurpose::Message,
             home: node_name(home),
             material: Material::Signing(PublicKey::P256(*p256_key(seed).verifying_key()).into()),
+            imported: false,
         }
     }
 

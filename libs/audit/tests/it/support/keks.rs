@@ -28,6 +28,7 @@ impl World {
             purpose: ExactPurpose::Wrap,
             home: node_name(home),
             material: Material::Kek { id, check_value },
+            imported: false,
         }
     }
 

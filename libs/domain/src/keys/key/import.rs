@@ -5,9 +5,11 @@
 //! [`ImportParams`], which become the content of an intent, and the encrypted shares, which travel beside the intent.
 
 mod armor;
+mod hsm;
 mod request;
 
 pub use armor::FILE_MAX_BYTES;
+pub use hsm::{HsmImportParams, HsmImportRequest, HsmImportTarget, WrappedKeyFile};
 pub use request::{ConfirmedRequest, ImportRequest, ONE_TIME_KEY_TYPE, OneTimeKey};
 
 use super::KeyRecord;
@@ -27,7 +29,7 @@ pub const ENCRYPTED_SHARE_MAX_BYTES: usize = 1024;
 /// Longest encoding of a point, which is that of secp256k1.
 const POINT_MAX_BYTES: usize = 33;
 
-/// Why a request file or a split file cannot be used.
+/// Why a file of an import cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[allow(missing_docs, reason = "each message says what its variant and its fields are")]
 #[non_exhaustive]

@@ -135,6 +135,7 @@ table! {
         SignJwt in Sign: "sign_jwt", Effect::Signs, Pending::KeyUse, FreezeCheck::Key;
         SignTransaction in Sign: "sign_transaction", Effect::Signs, Pending::KeyUse, FreezeCheck::Key;
         ImportKey in CreateKey: "import_key", Effect::Manages, Pending::Administration, FreezeCheck::Creation;
+        ImportHsmKey in CreateHsmKey: "import_hsm_key", Effect::Manages, Pending::Administration, FreezeCheck::Creation;
         UpdateCard in Tokenize: "update_card", Effect::UsesCards, Pending::Never, FreezeCheck::Key;
         Forward in Reveal: "forward", Effect::UsesCards, Pending::KeyUse, FreezeCheck::Key;
         Export in Reveal: "export", Effect::UsesCards, Pending::KeyUse, FreezeCheck::Key;

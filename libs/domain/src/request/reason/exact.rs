@@ -108,16 +108,15 @@ exact_reasons! {
     /// `ceremonies.toml` names the key, and its entry is open or is for another key. The metadata has `detail`.
     CEREMONY_OPEN = PolicyDenied, "The key signs only its trial message until its ceremony is closed. Do not fund it \
          yet. Close the ceremony, and have the admins add its transcript and the key's identity to ceremonies.toml.";
-    /// A node does not have the one-time key to which its share of an import is encrypted. The metadata has `holder`.
-    ONE_TIME_KEY_GONE = Expired, "A node no longer has the one-time key to which its share is encrypted: the node has \
-         restarted, or the key has expired or been used. Run `tally key import-request` again, and split the wallet \
-         again.";
+    /// A node does not have the one-time key for which an import was encrypted. The metadata has `holder`.
+    ONE_TIME_KEY_GONE = Expired, "A node no longer has the one-time key of this import: the key has expired, been \
+         used, or been lost in a restart. Run `tally key import-request` again, and split or wrap the key again.";
     /// The key to import is one of the cluster's keys, or is related to one. The metadata has `detail`.
     KEY_ALREADY_HELD = KeyExists, "The cluster already has this key, or a parent or child of it. A second name would \
          bypass its limits, freezes and retirement, so it cannot be imported. Use the existing key.";
-    /// A split file fails a node's checks. The metadata has `detail`.
-    IMPORT_INVALID = ParameterRange, "The split file is inconsistent, or was made for another import. Nothing was \
-         imported. Run `tally key import-request` again, and split the wallet again.";
+    /// A split file or a wrapped key file fails a node's checks. The metadata has `detail`.
+    IMPORT_INVALID = ParameterRange, "The file is inconsistent, or was made for another import. Nothing was imported. \
+         Run `tally key import-request` again, and split or wrap the key again.";
     /// No node that answered knows the request, and others did not answer. Only clients produce this error. The
     /// metadata has `silent`.
     REQUEST_UNKNOWN = Participants, "It is unknown whether the request exists, because some nodes did not answer. It \

@@ -56,6 +56,7 @@ fn fill(s: &SqliteStore) {
         purpose: ExactPurpose::Tokenize,
         home: helpers::node("node-1"),
         material: Material::Tokens { spec: Digest::of(b"record") },
+        imported: false,
     };
     helpers::assert_commits(s, Write::PutHsmKey { name: name(), record: record.to_bytes(), intent: vec![], at: AT });
     let new = VaultWrite::PutDomain(new_domain(random(), Reuse::Random));

@@ -8,7 +8,7 @@ use crate::verify::finding::Problem;
 use crate::verify::machines::{Machine, MachineId};
 use crate::verify::state::{Field, Tag};
 use tally_domain::hsm_key::HsmKeyCertificate;
-use tally_domain::key::import::ImportParams;
+use tally_domain::key::import::{HsmImportParams, ImportParams};
 use tally_domain::key::{KeyCertificate, KeyRecord};
 use tally_domain::{Epoch, HsmKeyRecord, KeyName};
 
@@ -74,6 +74,11 @@ impl Walk<'_> {
             return Err(Problem::OtherCluster { key: record.name });
         }
         self.add_name(self.id, &record);
+        let permit = LAST_PERMITS.get(&self.cx.db, &(record.tenant.clone(), record.request_id), &self.id);
+        let import = permit.and_then(|permit| HsmImportParams::read(&*self.intent(permit.intent)?).ok());
+        if import.is_some_and(|params| !params.describes(&record)) {
+            return Err(Problem::ImportMismatch { key: record.name });
+        }
         Ok(())
     }
 

@@ -137,6 +137,7 @@ impl Walk<'_> {
     /// Only the home node makes the key. The others reserve its name, and log a permit only if it rests on approvals.
     fn unpermitted_hsm_key(&self, record: HsmKeyRecord) -> Option<Problem> {
         let action = match record.material {
+            Material::Signing(_) if record.imported => ActionKind::ImportHsmKey,
             Material::Signing(_) => ActionKind::CreateHsmKey,
             Material::Kek { .. } => ActionKind::CreateKek,
             Material::Tokens { .. } => ActionKind::CreateDomain,

@@ -1,10 +1,10 @@
-//! Parses policy test cases that import, refresh, repair or reshare a threshold key.
+//! Parses policy test cases that import a key, or that refresh, repair or reshare a threshold key.
 
 use super::{BundleError, KeyToml, NAME_FORM, Problem, Reader};
 use std::collections::BTreeSet;
 use tally_domain::key::change::{ChangeFacts, Holders, ShareChange, ShareChangeParams};
 use tally_domain::key::end::{KeyFacts, KeyShape};
-use tally_domain::{Action, Epoch, KeySpec, NodeName, Purpose, Scheme, Threshold};
+use tally_domain::{Action, Epoch, ExactHsmKeySpec, KeySpec, NodeName, Purpose, Scheme, Threshold};
 use toml::Spanned;
 
 #[derive(serde::Deserialize)]
@@ -21,6 +21,15 @@ impl Reader<'_> {
         let KeyShape::Threshold(spec) = self.key_shape(row)? else {
             let problem =
                 Problem::Value { what: "backing of an imported key", given: "hsm".into(), want: "`threshold`" };
+            return Err(self.source.error(&row.backing, problem));
+        };
+        Ok(spec)
+    }
+
+    pub(super) fn imported_hsm_key(&self, row: &KeyToml) -> Result<ExactHsmKeySpec, BundleError> {
+        let KeyShape::Hsm(spec) = self.key_shape(row)? else {
+            let problem =
+                Problem::Value { what: "backing of an imported key", given: "threshold".into(), want: "`hsm`" };
             return Err(self.source.error(&row.backing, problem));
         };
         Ok(spec)

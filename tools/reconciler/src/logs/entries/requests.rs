@@ -29,8 +29,10 @@ impl Reader<'_> {
         };
         let is_verified = tables::intent(self.db, digest)?.is_some_and(|known| known.is_verified)
             || self.check(self.active_bundle(), verify)?.is_ok();
-        if matches!(intent.action_kind(), ActionKind::CreateKey | ActionKind::ImportKey | ActionKind::CreateHsmKey)
-            && is_verified
+        if matches!(
+            intent.action_kind(),
+            ActionKind::CreateKey | ActionKind::ImportKey | ActionKind::CreateHsmKey | ActionKind::ImportHsmKey
+        ) && is_verified
         {
             let row = (intent.key.as_str(), intent.request_id.0);
             tables::execute(self.db, "INSERT OR IGNORE INTO log_creations VALUES (?, ?)", row)?;

@@ -15,7 +15,7 @@ use tally_domain::{ClientId, ExactReason, KeyName, KeySpec, NodeName, Reason, Re
 use tally_signer::import::{invalid, permitted_target};
 
 /// How long a node keeps an unused key: enough to schedule an offline ceremony and then collect approvals.
-const LIFETIME_MS: u64 = 14 * 24 * 60 * 60 * 1_000;
+pub const LIFETIME_MS: u64 = 14 * 24 * 60 * 60 * 1_000;
 
 /// Maximum number of unused keys, shared between tenants. A ceremony imports a few dozen accounts at most.
 const KEYS_MAX: usize = 256;

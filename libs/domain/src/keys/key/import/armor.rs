@@ -1,4 +1,4 @@
-//! The text form of both import files: a protobuf message and a checksum, in Base64 between two marker lines.
+//! The text form of all import files: a protobuf message and a checksum, in Base64 between two marker lines.
 
 use super::BadImport;
 use crate::base::digest::Digest;
@@ -24,6 +24,14 @@ pub(super) const REQUEST: Armor =
 
 pub(super) const SPLIT: Armor =
     Armor { label: "TALLY SPLIT KEY", description: "a split file, as written by `tally-recover split`" };
+
+pub(super) const HSM_REQUEST: Armor = Armor {
+    label: "TALLY HSM IMPORT REQUEST",
+    description: "a request file, as written by `tally key import-request --backing hsm`",
+};
+
+pub(super) const WRAPPED_KEY: Armor =
+    Armor { label: "TALLY WRAPPED KEY", description: "a wrapped key file, as written by `tally-recover wrap`" };
 
 impl Armor {
     /// The checksum reveals damage on the way between machines. It does not protect against tampering.

@@ -171,10 +171,7 @@ impl ImportRequest {
     pub fn confirm(&self, ids: &[String]) -> Result<ConfirmedRequest<'_>, BadImport> {
         let mut unconfirmed: Vec<&OneTimeKey> = self.keys.iter().collect();
         for (position, id) in (1..).zip(ids) {
-            let digits = id.replace(|c: char| c.is_whitespace() || c == '-', "").to_ascii_lowercase();
-            if digits.len() < ID_DIGITS_MIN || !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-                return Err(BadImport::NotAnId { position });
-            }
+            let digits = id_digits(id).ok_or(BadImport::NotAnId { position })?;
             let has_this_id = |key: &OneTimeKey| key.id().to_string().starts_with(&digits);
             if !self.keys.iter().any(has_this_id) {
                 return Err(BadImport::UnknownId { position });
@@ -186,6 +183,12 @@ impl ImportRequest {
             None => Ok(ConfirmedRequest(self)),
         }
     }
+}
+
+/// The digits of a typed ID in lower case, if they are enough to confirm it.
+pub(super) fn id_digits(typed: &str) -> Option<String> {
+    let digits = typed.replace(|c: char| c.is_whitespace() || c == '-', "").to_ascii_lowercase();
+    (digits.len() >= ID_DIGITS_MIN && digits.bytes().all(|digit| digit.is_ascii_hexdigit())).then_some(digits)
 }
 
 /// A request whose one-time keys have all been confirmed. Only [`ImportRequest::confirm`] returns one.
