@@ -41,7 +41,8 @@ when { [Key::"transit-pkcs1", Key::"transit-pss", Key::"transit-unlisted", Key::
 
 @id("transit-versions")
 permit (principal, action in [Action::"sign_raw", Action::"sign_jwt"], resource)
-when { [Key::"transit-old", Key::"transit-p256-2", Key::"transit-jwt", Key::"transit-jwt-2"].contains(resource) };
+when { [Key::"transit-old", Key::"transit-p256-2", Key::"transit-jwt", Key::"transit-jwt-2",
+        Key::"transit-home-1", Key::"transit-home-2", Key::"transit-home-3"].contains(resource) };
 
 @id("transit-batches")
 permit (principal, action == Action::"sign_message", resource == Key::"transit-ed25519")
@@ -442,6 +443,24 @@ class Versions(TransitCase):
         self.assertTrue(verify(new)["data"]["valid"])
         self.fails(400, "does not list", verify, old)
 
+    def test_retry_across_a_rotation_signs_nothing_whichever_node_is_the_new_home(self) -> None:
+        settings = "[keys.moving]\n"
+        for version, home in enumerate(("node-1", "node-1", "node-2"), 1):
+            key = f"transit-home-{version}"
+            self.cluster.tally(f"key create {key} {KEYS['transit-p256-2']} --home {home}")
+            settings += signing_versions({version: key})
+            # A new agent does not remember the first call.
+            with self.new_agent(settings) as agent:
+                sign = partial(agent.call, "POST", "/v1/keys/moving/sign/digest", {"digest": "07" * 32})
+                signed = sign({"Idempotency-Key": key}).json
+                self.assertEqual(sign({"Idempotency-Key": key}).json, signed)
+                if version > 1:
+                    retry = sign({"Idempotency-Key": "transit-home-1"})
+                    self.assertEqual(retry.status, 422, retry.body)
+                    first = agent.call("GET", f"/v1/requests/{retry.json['request_id']}").json
+                    self.assertEqual(first["result"]["public_key"], pin("transit-home-1"))
+            self.assertEqual(self.cluster.signatures(key), [signed["request_id"]])
+
     def test_key_set_has_every_version_once(self) -> None:
         self.cluster.tally(f"key create transit-jwt-2 {KEYS['transit-jwt']}")
         versions = signing_versions({9: "transit-jwt", 10: "transit-jwt-2"}).replace('-2",', '-2", kid = "new",')
@@ -461,7 +480,9 @@ class Versions(TransitCase):
             (signing_versions({0: "transit-p256-2"}), "numbered"),
             (signing_versions({1: "transit-p256"}), "two versions"),
             (signing_versions({1: "transit-pss"}), "one scheme"),
-            (signing_versions({1: "transit-threshold"}), "Only signing keys in an HSM"),
+            (signing_versions({1: "transit-threshold"}), "cannot hold funds"),
+            (signing_versions({1: "transit-secp256k1"}), "cannot hold funds"),
+            (signing_versions({1: "transit-ed25519-raw"}), "cannot hold funds"),
             (signing_versions({1: "transit-p256"}).replace("p256", "p256-2"), "PIN_MISMATCH"),
         ]:
             with self.subTest(cause):

@@ -124,6 +124,7 @@ pub(crate) async fn respond(agent: &Agent, request: Request) -> Response {
 }
 
 async fn submit(agent: &Agent, name: &str, operation: Operation, request: &Request, key: &IdempotencyKey) -> Outcome {
+    Box::pin(key.check_other_versions(agent, name)).await?;
     let name = match operation {
         Operation::Tokenize => served_domain(agent, name, "tokenize", |domain| domain.tokenize),
         Operation::Reveal => served_domain(agent, name, "reveal", |domain| domain.reveal),

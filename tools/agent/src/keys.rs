@@ -14,6 +14,7 @@ use std::sync::Arc;
 use tally_chains::evm_address;
 use tally_cli_support::{crosscheck, public_key};
 use tally_client::{ClientError, ExactBacking, ExactKeyDetails, ExactKeyInfo};
+use tally_domain::algorithm::{Algorithm, Curve};
 use tally_domain::{DerivationPath, ExactNetwork, KeyName, Purpose, Scheme};
 
 /// The state of a key whose creation is not complete.
@@ -111,10 +112,11 @@ impl Agent {
         if matches!(key.backing, ExactBacking::Threshold { .. }) && child_key(key, &root)? != key.public_key {
             return Err(Problem::wrong_answer("a key's xpub does not match its public key"));
         }
-        // Behind one name, the addresses of a threshold key would change without its callers knowing.
-        if self.config.listings(&key.name).next().is_some() && key.backing.hsm_public_key().is_none() {
-            let detail =
-                format!("Only signing keys in an HSM can be listed in `versions`, and {} is not one.", key.name);
+        if self.config.listings(&key.name).next().is_some() && !can_be_a_version(key) {
+            let detail = format!(
+                "Only signing keys in an HSM that cannot hold funds can be listed in `versions`, and {} is not one.",
+                key.name
+            );
             return Err(Problem::new(StatusCode::BAD_REQUEST, "KEY_NOT_SERVED", detail));
         }
         let is_public_key = |pin: &String| {
@@ -140,6 +142,14 @@ impl Agent {
         );
         Err(Problem::new(StatusCode::BAD_GATEWAY, "PIN_MISMATCH", detail))
     }
+}
+
+/// The address of a key that can hold funds must not change behind its name.
+fn can_be_a_version(key: &ExactKeyInfo) -> bool {
+    key.backing.hsm_public_key().is_some_and(|public_key| match public_key.scheme().algorithm() {
+        Algorithm::Ecdsa(Curve::Secp256k1) | Algorithm::Ed25519 => key.purpose == Purpose::Message,
+        Algorithm::Ecdsa(Curve::P256 | Curve::P384) | Algorithm::Rsa(..) => true,
+    })
 }
 
 pub(crate) fn unconfirmed(name: &KeyName) -> Problem {

@@ -12,8 +12,9 @@ use crate::Agent;
 use crate::problem::Problem;
 use http::header::HeaderName;
 use http::{HeaderMap, StatusCode};
+use std::collections::BTreeSet;
 use tally_cli_support::clock::now;
-use tally_client::{Client, ClientError, Exit, RequestParams, SignedIntent};
+use tally_client::{Client, ClientError, ExactBacking, Exit, RequestParams, SignedIntent};
 use tally_domain::digest::TaggedHash;
 use tally_domain::{KeyName, Reason, RequestId, UnixMillis};
 use zeroize::Zeroizing;
@@ -58,6 +59,37 @@ impl IdempotencyKey {
         let (Self::Given(key) | Self::Generated(key)) = self;
         key
     }
+
+    fn request_id(&self, agent: &Agent) -> RequestId {
+        let hash = TaggedHash::new("tally/v1/agent-request-id")
+            .field(agent.client.profile().client.as_str().as_bytes())
+            .field(self.as_str().as_bytes());
+        RequestId(hash.finish().0.first_chunk().copied().unwrap_or_default())
+    }
+
+    /// Refuses a retry of a call that went to another version of a key. A home node notices that only for its own keys.
+    pub(super) async fn check_other_versions(&self, agent: &Agent, name: &str) -> Result<(), Problem> {
+        let (Self::Given(_), Ok(name)) = (self, KeyName::parse(name)) else { return Ok(()) };
+        let versions = agent.config.versions(&name);
+        if versions.len() == 1 {
+            return Ok(());
+        }
+        let mut homes = BTreeSet::new();
+        for key in versions.into_values() {
+            if let ExactBacking::Hsm { home, .. } = &agent.key(key).await?.key.backing {
+                homes.insert(home.clone());
+            }
+        }
+        if homes.len() == 1 {
+            return Ok(());
+        }
+        let id = self.request_id(agent);
+        match agent.client.find_request(id).await {
+            Ok(earlier) if earlier.key != *agent.config.current_key(&name) => Err(key_reused().for_request(id)),
+            Err(error) if !has_reason(&error, Reason::RequestNotFound) => Err(Problem::from(error).for_request(id)),
+            _ => Ok(()),
+        }
+    }
 }
 
 /// A call that sends an intent.
@@ -86,10 +118,7 @@ impl<'a> Call<'a> {
         idempotency_key: &'a IdempotencyKey,
         body: &mut Body,
     ) -> Result<Self, Problem> {
-        let hash = TaggedHash::new("tally/v1/agent-request-id")
-            .field(agent.client.profile().client.as_str().as_bytes())
-            .field(idempotency_key.as_str().as_bytes());
-        let id = RequestId(hash.finish().0.first_chunk().copied().unwrap_or_default());
+        let id = idempotency_key.request_id(agent);
         let note = body.text("note")?.map(|note| note.to_string()).unwrap_or_default();
         let valid_for_seconds = body.integer("valid_for_seconds", VALID_FOR_SECONDS)?;
         Ok(Self { agent, name, id, idempotency_key, note, valid_for_seconds })
@@ -202,9 +231,10 @@ async fn rebuild<Attached>(
 }
 
 fn key_reused() -> Problem {
-    let detail = "This Idempotency-Key belongs to a request with other content, or to a tokenization whose \
-         salt the agent no longer has. That request may have been carried out: look it up by `request_id`. Use a new \
-         key only if carrying out both is harmless, or after cancelling that request has succeeded.";
+    let detail = "This Idempotency-Key belongs to a request with other content or for another version of the key, or \
+         to a tokenization whose salt the agent no longer has. That request may have been carried out: look it up by \
+         `request_id`. Use a new key only if carrying out both is harmless, or after cancelling that request has \
+         succeeded.";
     Problem::new(StatusCode::UNPROCESSABLE_ENTITY, KEY_REUSED, detail)
 }
 
