@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// Checking refused files again may connect to every node, so it is done less often.
-const reloadRetryInterval = 5 * time.Second
+// Refused files are reported only if they still fail after this time. A key and its certificate change one by one.
+const settleTime = 3 * time.Second
 
 // certificates is the state of reloading. The checks match the Rust client's.
 type certificates struct {
@@ -75,17 +75,20 @@ func (c *Client) ReloadCertificates(ctx context.Context) (bool, error) {
 // in a goroutine. It calls report with nil after each reload, and once with each different error.
 func (c *Client) WatchCertificates(ctx context.Context, report func(error)) {
 	var failure error
-	for interval := time.Duration(0); sleep(ctx, interval) && c.certificates.open.Err() == nil; {
+	wait := func(duration time.Duration) bool { return sleep(ctx, duration) && c.certificates.open.Err() == nil }
+	for wait(pollInterval) {
 		isReloaded, err := c.ReloadCertificates(ctx)
+		if err != nil {
+			if !wait(settleTime) {
+				return
+			}
+			isReloaded, err = c.ReloadCertificates(ctx)
+		}
 		isNewFailure := err != nil && (failure == nil || failure.Error() != err.Error())
 		if isReloaded || isNewFailure {
 			report(err)
 		}
 		failure = err
-		interval = pollInterval
-		if err != nil {
-			interval = reloadRetryInterval
-		}
 	}
 }
 

@@ -8,8 +8,8 @@ import { Nodes, READ_MS } from "./nodes.js";
 import type { Profile, Tls } from "./profile.js";
 import { POLL_MS } from "./sender.js";
 
-/** Checking refused files again may connect to every node, so it is done less often. */
-const RETRY_MS = 5_000;
+/** Refused files are reported only if they still fail after this time. A key and its certificate change one by one. */
+const SETTLE_MS = 3_000;
 
 const NOT_ACCEPTED =
   "too few nodes accept the new `ca`, `cert` and `key`; " +
@@ -31,17 +31,21 @@ export async function reloadCertificates(nodes: Nodes): Promise<boolean> {
 
 export async function watchCertificates(nodes: Nodes, report: (error?: Error) => void): Promise<void> {
   const { closed } = nodes;
+  const again = async () => {
+    await sleep(SETTLE_MS, undefined, { ref: false });
+    return !closed.aborted && reloadCertificates(nodes);
+  };
   let failure: Error | undefined;
   while (!closed.aborted) {
     try {
-      if (await reloadCertificates(nodes)) report();
+      if (await reloadCertificates(nodes).catch(again)) report();
       failure = undefined;
     } catch (error) {
       const reported = failure?.message;
       failure = error as Error;
       if (failure.message !== reported) report(failure);
     }
-    await sleep(failure ? RETRY_MS : POLL_MS, undefined, { ref: false });
+    await sleep(POLL_MS, undefined, { ref: false });
   }
 }
 

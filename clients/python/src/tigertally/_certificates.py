@@ -1,6 +1,7 @@
 """Replaces a client's TLS identity while it runs. The checks match the Rust client's."""
 
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 
@@ -14,8 +15,8 @@ from ._steps import Close, Sleep, Steps
 from .errors import Refused, UsageError
 from .profile import Profile
 
-# Checking refused files again may connect to every node, so it is done less often.
-_RETRY_SECONDS = 5.0
+# Refused files are reported only if they still fail after this time. A key and its certificate change one by one.
+_SETTLE_SECONDS = 3.0
 
 _NOT_ACCEPTED = (
     "too few nodes accept the new `ca`, `cert` and `key`; "
@@ -61,14 +62,21 @@ def watch_certificates(session: Session, /, report: Callable[[UsageError | None]
     failure = ""
     while not session.nodes.is_closed:
         try:
-            if (yield from reload_certificates(session)):
+            if (yield from _reload_settled(session)):
                 report(None)
             failure = ""
         except UsageError as error:
             if str(error) != failure:
                 report(error)
             failure = str(error)
-        yield Sleep(_RETRY_SECONDS if failure else POLL_SECONDS)
+        yield Sleep(POLL_SECONDS)
+
+
+def _reload_settled(session: Session) -> Steps[bool]:
+    with suppress(UsageError):
+        return (yield from reload_certificates(session))
+    yield Sleep(_SETTLE_SECONDS)
+    return not session.nodes.is_closed and (yield from reload_certificates(session))
 
 
 def _check(profile: Profile) -> None:
