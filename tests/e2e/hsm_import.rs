@@ -71,7 +71,7 @@ fn intent(client: &Client, file: &WrappedKeyFile, minutes: u64) -> SignedIntent 
 }
 
 async fn import(client: Client, file: &WrappedKeyFile) -> Result<(), ClientError> {
-    client.import_hsm_key(&intent(&client, file, 10), file).await.map(drop)
+    client.import_hsm_key(&intent(&client, file, 9), file).await.map(drop)
 }
 
 async fn start(cluster: &mut Cluster, env: &[(&str, &str)]) {
@@ -212,7 +212,7 @@ async fn an_interrupted_import_can_be_repeated_and_only_one_of_two_succeeds() {
     let mut renamed = file.clone();
     renamed.request.target.name = key("renamed");
     assert_refused(import(cluster.at(0), &renamed).await, ExactReason::ONE_TIME_KEY_GONE, ("holder", "node-1"));
-    let repeated = intent(&cluster.at(0), &file, 10);
+    let repeated = intent(&cluster.at(0), &file, 9);
     for failpoint in ["name.after", "activate.before", "activate.after"] {
         crash(&mut cluster, failpoint, &repeated, &file).await;
     }
@@ -230,7 +230,7 @@ async fn an_interrupted_import_can_be_repeated_and_only_one_of_two_succeeds() {
     crash(&mut cluster, "activate.before", &expiring, &abandoned).await;
     let detail = ("detail", "it is the same as key abandoned");
     assert_refused(import(cluster.at(1), &twins[1]).await, ExactReason::KEY_ALREADY_HELD, detail);
-    restart_ahead(&mut cluster, 7 * MINUTE_MS).await;
+    restart_ahead(&mut cluster, 6 * MINUTE_MS).await;
     for i in 0..3 {
         wait_until("the import is abandoned", async || cluster.log_of(i).contains("an unfinished import has expired"))
             .await;
