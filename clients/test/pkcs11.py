@@ -189,7 +189,9 @@ class Tools(Case):
 
     def test_length_queries_forks_threads_and_mistakes_of_a_host(self) -> None:
         with self.makes_requests({EC: 4}):
-            signatures = shell(f'"{sys.executable}" -B "{pkcs11_host.__file__}" "$MODULE" $KEY', EC).split()
+            output = shell(f'"{sys.executable}" -B "{pkcs11_host.__file__}" "$MODULE" $KEY', EC)
+        *signatures, explanation = output.splitlines()
+        self.assertIn("must set CKF_OS_LOCKING_OK", explanation)
         self.assertEqual(len(signatures), 4)
         (folder() / "message").write_bytes(pkcs11_host.MESSAGE)
         for signature in signatures:

@@ -47,9 +47,21 @@ impl Objects {
     }
 
     /// The objects that have all of the given values.
-    pub fn find(&self, template: &[(CK_ATTRIBUTE_TYPE, &[u8])]) -> Vec<CK_OBJECT_HANDLE> {
+    fn find(&self, template: &[(CK_ATTRIBUTE_TYPE, &[u8])]) -> Vec<CK_OBJECT_HANDLE> {
         let matches = |object: &Object| template.iter().all(|(kind, value)| object.attribute(*kind) == Ok(value));
         (1..).zip(&self.0).filter(|(_, object)| matches(object)).map(|(handle, _)| handle).collect()
+    }
+
+    /// The result of a host's search. OpenSSL's engine (libp11 0.4.12) searches by class alone, and finds no key at all
+    /// if one is an Ed25519 key. Such a search therefore returns Ed25519 keys only if there are no others.
+    pub fn search(&self, template: &[(CK_ATTRIBUTE_TYPE, &[u8])]) -> Vec<CK_OBJECT_HANDLE> {
+        let mut found = self.find(template);
+        let edwards = self.find(&[(CKA_KEY_TYPE, &number(CKK_EC_EDWARDS))]);
+        let is_other = |handle: &CK_OBJECT_HANDLE| !edwards.contains(handle);
+        if matches!(template, [(CKA_CLASS, _)]) && found.iter().any(is_other) {
+            found.retain(is_other);
+        }
+        found
     }
 
     /// Adds the objects of a key, unless another thread has done so.
@@ -154,6 +166,17 @@ fn certificate(certificate: &Certificate, label: &str, id: &[u8]) -> Attributes 
 mod tests {
     use super::*;
     use crate::key::tests::example;
+
+    #[test]
+    fn a_search_by_class_alone_has_ed25519_keys_only_if_there_are_no_others() {
+        let private = number(CKO_PRIVATE_KEY);
+        let mut objects = Objects::default();
+        objects.add(Key { name: "edwards".into(), scheme: Scheme::Ed25519, ..example() });
+        assert_eq!(objects.search(&[(CKA_CLASS, &private)]), [1]);
+        objects.add(example());
+        assert_eq!(objects.search(&[(CKA_CLASS, &private)]), [5]);
+        assert_eq!(objects.search(&[(CKA_CLASS, &private), (CKA_ID, b"edwards")]), [1]);
+    }
 
     #[test]
     fn attributes_without_a_value_have_the_defaults_of_the_standard() {

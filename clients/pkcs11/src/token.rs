@@ -157,7 +157,7 @@ impl Token {
         }
         self.read_keys()?;
         let mut state = self.lock();
-        let found = state.objects.find(template);
+        let found = state.objects.search(template);
         state.session(session)?.found = Some(found.into());
         Ok(())
     }
