@@ -60,6 +60,7 @@ struct Contents<'a> {
 impl Contents<'_> {
     fn read_file(&mut self, bytes: &[u8]) -> Result<()> {
         match bytes {
+            [] => Err(SigningKeyError::Empty),
             _ if JAVA_MAGICS.iter().any(|magic| bytes.starts_with(magic)) => Err(SigningKeyError::JavaKeystore),
             // A sequence of indefinite length, which is BER. Firefox and Bouncy Castle write PKCS#12 in this way.
             [0x30, 0x80, ..] => Err(SigningKeyError::UnsupportedProtection),

@@ -6,6 +6,8 @@
 pub enum SigningKeyError {
     #[error("the file has more than {} KiB: check that it is the key's file", crate::KEY_FILE_MAX_BYTES / 1024)]
     TooLarge,
+    #[error("the file is empty: copy or export it again")]
+    Empty,
     #[error(
         "the file is not PKCS#12, and has no PKCS#8, PKCS#1 or SEC1 key in PEM or DER: export the key in one of these \
          formats. If the file is Base64 without a BEGIN line, decode it. If it is PEM, save it as UTF-8"

@@ -103,7 +103,8 @@ fn a_file_that_cannot_be_imported_is_refused_with_its_cause() {
         (der("certificate.pem"), Error::NoKey),
         (bytes("java.p12")[..900].to_vec(), Error::Damaged),
         (bytes("rsa2048.pem")[..900].to_vec(), Error::Damaged),
-        (Vec::new(), Error::UnknownFormat),
+        (Vec::new(), Error::Empty),
+        (b"tiger".to_vec(), Error::UnknownFormat),
         (vec![b' '; KEY_FILE_MAX_BYTES + 1], Error::TooLarge),
     ] {
         assert_eq!(failure(&file, Some("tigers")), Some(error));
