@@ -46,9 +46,10 @@ impl Install {
                 NextStep::new(Actor::Operator(name), "confirm the bundle's digest with the other operators, and pin it")
                     .command(format!("tally node pin {} BUNDLE --digest DIGEST", shell_quote(&self.dir)))
             }
-            (CertSubject::Client(_), true) => {
-                NextStep::new(Actor::ClientOwner, "make the client's programs read the profile again")
-            }
+            (CertSubject::Client(_), true) => NextStep::new(
+                Actor::ClientOwner,
+                "check that the client's running programs log a reload, and restart any that do not",
+            ),
             (CertSubject::Client(_), false) => {
                 NextStep::new(Actor::ClientOwner, "when the nodes run with a bundle that lists this client, test it")
                     .command(format!("tally node status --profile {}", shell_quote(&self.dir.join(PROFILE))))
