@@ -94,6 +94,11 @@ impl Gate {
         Some(ObjectLock { gate: self, worker, is_exclusive: true })
     }
 
+    /// Whether another worker has the exclusive lock, so that this one can only wait.
+    pub fn blocks(&self, worker: WorkerId) -> bool {
+        self.state.lock().writer.is_some_and(|holder| holder != worker)
+    }
+
     /// Releases a hung worker's object locks, so that others can continue. The worker still counts as inside the
     /// module. The outcome of its operation is unknown and is never returned.
     pub fn abandon(&self, worker: WorkerId) {
@@ -201,7 +206,9 @@ mod tests {
         // Dropping a lock that was already revoked has no effect.
         drop(first);
         assert!(gate.lock_shared(one, soon()).is_none());
+        assert!(gate.blocks(one) && !gate.blocks(three));
         gate.abandon(three);
+        assert!(!gate.blocks(one));
         let reacquired = gate.lock_exclusive(one, soon()).unwrap();
         drop(exclusive_lock);
         assert!(gate.lock_shared(two, soon()).is_none());

@@ -274,8 +274,13 @@ fn callbacks(shared: &Arc<SharedState>, health: &Arc<Health>, deadline: Duration
     PoolCallbacks {
         new_worker: Box::new(move |id| WorkerSession::new(id, Arc::clone(&shared_for_open))),
         on_hung: Box::new(move |id| {
-            shared_for_hung.token.module.gate.abandon(id);
-            health_for_hung.record_failure("a call into the PKCS#11 module is hung".into());
+            let gate = &shared_for_hung.token.module.gate;
+            // Waiting behind a slow key generation is no fault of the HSM. That call has its own deadline.
+            let was_waiting = gate.blocks(id);
+            gate.abandon(id);
+            if !was_waiting {
+                health_for_hung.record_failure("a call into the PKCS#11 module is hung".into());
+            }
         }),
         on_tick: Box::new(move |work_queue| {
             if let Some(check) = health_for_tick.due_check(deadline) {
