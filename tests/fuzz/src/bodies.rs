@@ -242,7 +242,7 @@ fn kek_record() -> HsmKeyRecord {
     }
 }
 
-fn public_key() -> PublicKey {
+pub fn public_key() -> PublicKey {
     let VerifyingKey::Ed25519(key) = world::client().verifying_key() else { panic!("an Ed25519 key") };
     PublicKey::from_key(HsmScheme::Ed25519, key.as_bytes()).unwrap()
 }

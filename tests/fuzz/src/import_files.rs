@@ -7,7 +7,7 @@ use tally_domain::dsse::{Envelope, SigningKey};
 use tally_domain::key::import::{
     HsmImportRequest, HsmImportTarget, ImportParams, ImportRequest, ImportTarget, OneTimeKey, SplitFile, WrappedKeyFile,
 };
-use tally_domain::{Digest, ExactHsmKeySpec, KeySpec, SecretBytes, UnixMillis};
+use tally_domain::{Digest, ExactHsmKeySpec, ExactPurpose, HsmPublicKey, KeySpec, SecretBytes, UnixMillis};
 
 /// The labels of the files. An input's first byte selects one, or plain text if it is larger.
 const LABELS: [&str; 4] = ["TALLY IMPORT REQUEST", "TALLY SPLIT KEY", "TALLY HSM IMPORT REQUEST", "TALLY WRAPPED KEY"];
@@ -79,8 +79,8 @@ pub fn files() -> Vec<Vec<u8>> {
 
 fn wrapped_key() -> WrappedKeyFile {
     let key = bodies::hsm_record();
-    let public_key = key.public_key().unwrap().clone();
-    let spec = ExactHsmKeySpec::new(public_key.scheme(), key.purpose, key.home).unwrap();
+    let public_key = HsmPublicKey::from(bodies::public_key());
+    let spec = ExactHsmKeySpec::new(public_key.scheme(), ExactPurpose::Message, key.home).unwrap();
     let target = HsmImportTarget { cluster: key.cluster, tenant: key.tenant, name: key.name, spec };
     let request = HsmImportRequest { target, modulus: vec![1; 8], expires_at: UnixMillis(1) };
     WrappedKeyFile { request, public_key, carrier: vec![2; 8], wrapped: vec![3; 56] }
