@@ -347,7 +347,8 @@ class Package(unittest.TestCase):
 
     def test_both_clients_have_the_same_calls(self) -> None:
         blocking, awaitable = ({n for n in dir(cls) if n[0] != "_"} for cls in (tally.Client, tally.AsyncClient))
-        self.assertEqual(blocking, awaitable)
+        # `ticket` and `sign_forward` block in both clients, so they cannot await an intent signer.
+        self.assertEqual(blocking | {"ticket_async", "sign_forward_async"}, awaitable)
 
     def test_a_missing_extra_is_named(self) -> None:
         program = """
