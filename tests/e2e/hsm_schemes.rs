@@ -49,6 +49,7 @@ async fn lists_show_newer_schemes_only_to_clients_that_know_them() {
     {
         run_released(&cluster, line);
     }
+    run_released(&cluster, &format!("request watch --from node-1/0 --count {}", requests.len()));
 
     // The calls that return frozen types behave like a released client, and create nothing that they cannot return.
     assert_eq!(client.keys().await.unwrap().len(), 1);

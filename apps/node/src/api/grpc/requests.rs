@@ -130,12 +130,17 @@ pub fn list_item(
     if !is_reported_here(node, &row) {
         return Ok(None);
     }
-    let mut request = view_for(client, node, row);
+    let request = without_unreadable_result(node, view_for(client, node, row), known_schemes);
+    approval::with_pending_state(node, request, &tenant).map(Some)
+}
+
+/// A client gives up a whole list or stream at the first signature that it cannot read.
+pub fn without_unreadable_result(node: &Node, mut request: v1::Request, known_schemes: &[String]) -> v1::Request {
     let hsm_key = request.key.parse().ok().and_then(|name| node.hsm_keys.get(&name));
     if hsm_key.is_some_and(|entry| !is_readable(&entry.record, known_schemes)) {
         request.result = None;
     }
-    approval::with_pending_state(node, request, &tenant).map(Some)
+    request
 }
 
 fn page_start(node: &Node, tenant: &Tenant, token: &str) -> Result<u64, Refusal> {

@@ -159,7 +159,8 @@ impl Watcher {
         for (index, id) in last_entry_per_request(request_entries) {
             if let Some(request) = requests::get(&self.node, &client, &self.tenant, id).await? {
                 self.next = index.saturating_add(1);
-                self.send(request).await;
+                // A watcher names no schemes.
+                self.send(requests::without_unreadable_result(&self.node, request, &[])).await;
             }
         }
         self.next = end;
