@@ -15,6 +15,7 @@ use crate::key_import::assert_refused;
 use tally_client::{Client, ClientError, RequestParams, SignedIntent};
 use tally_domain::key::import::WrappedKeyFile;
 use tally_domain::{Digest, ExactReason, Reason, RequestId};
+use tally_node::timings::Task;
 
 const RULES: &str = r#"
 @id("imports")
@@ -180,6 +181,23 @@ async fn a_pkcs12_key_is_imported_with_approvals_restored_and_never_imported_aga
     admins::verify_logs(&cluster, &[&first, &next]).await;
 }
 
+/// The home node keeps the key while a peer is silent, because that peer might have its certificate.
+async fn expire_import(cluster: &mut Cluster) {
+    let has_given_up = |cluster: &Cluster, i| cluster.log_of(i).contains("an unfinished import has expired");
+    let offset = (6 * MINUTE_MS).to_string();
+    let ahead = [("TALLY_TEST_CLOCK_OFFSET_MS", offset.as_str())];
+    (0..3).for_each(|i| cluster.stop(i));
+    (0..2).for_each(|i| cluster.launch(i, &ahead));
+    cluster.wait_serving(0).await;
+    wait_until("the peer gives the import up", async || has_given_up(cluster, 1)).await;
+    cluster.wait_rounds(0, Task::Housekeeping, 3).await;
+    assert!(!has_given_up(cluster, 0));
+    cluster.launch(2, &ahead);
+    cluster.wait_all_serving().await;
+    wait_all_connected(cluster).await;
+    wait_until("all give the import up", async || (0..3).all(|i| has_given_up(cluster, i))).await;
+}
+
 /// Two home nodes record the same key before either asks its peers. Returns the file that was refused.
 async fn race(cluster: &Cluster, files: [WrappedKeyFile; 2]) -> WrappedKeyFile {
     let paused = [0, 1].map(|i| cluster.pause_at(i, "name.after"));
@@ -230,11 +248,7 @@ async fn an_interrupted_import_can_be_repeated_and_only_one_of_two_succeeds() {
     crash(&mut cluster, "activate.before", &expiring, &abandoned).await;
     let detail = ("detail", "it is the same as key abandoned");
     assert_refused(import(cluster.at(1), &twins[1]).await, ExactReason::KEY_ALREADY_HELD, detail);
-    restart_ahead(&mut cluster, 6 * MINUTE_MS).await;
-    for i in 0..3 {
-        wait_until("the import is abandoned", async || cluster.log_of(i).contains("an unfinished import has expired"))
-            .await;
-    }
+    expire_import(&mut cluster).await;
     let loser = race(&cluster, twins).await.request.target.name;
     assert!((0..2).all(|i| cluster.backup_files(i, &format!("resident.{loser}")).is_empty()));
     verify_audit_logs(&cluster).await;

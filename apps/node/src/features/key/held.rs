@@ -8,12 +8,13 @@ use crate::blocking;
 use crate::state::hsm_keys::HsmKeyEntry;
 use crate::state::old_state;
 use crate::telemetry::causes::tampered;
+use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::key::KeyRecord;
 use tally_domain::key::import::ImportParams;
-use tally_domain::{HsmKeyRecord, HsmPublicKey, Intent, KeyName, Reason, Refusal, Tenant};
+use tally_domain::{HsmKeyRecord, HsmPublicKey, Intent, KeyName, NodeName, Reason, Refusal, Tenant};
 use tally_proto::v1;
 use tally_signer::import::{check_hsm_key_not_held, check_not_held};
 use tokio::sync::MutexGuard;
@@ -101,9 +102,13 @@ fn has_expired(ctx: &KeyContext, entry: &HsmKeyEntry) -> bool {
 }
 
 /// Destroys the key of this node's own import, if the HSM has stored it. Returns whether the key is gone.
-async fn give_up(ctx: &KeyContext, record: &HsmKeyRecord) -> bool {
-    // An active key may be pending in an older copy of the store.
-    let is_pending = old_state::is_confirmed_current(ctx)
+async fn give_up(ctx: &Arc<KeyContext>, record: &HsmKeyRecord) -> bool {
+    // An active key may be pending in an older copy of the store. Once that copy is accepted, a single peer may be the
+    // only one that has the certificate.
+    let peers = ctx.peers.by_reachability();
+    let answers = join_all(peers.iter().map(|peer| is_inactive_at(ctx, peer, record))).await;
+    let is_pending = answers.into_iter().all(|is_inactive| is_inactive)
+        && old_state::is_confirmed_current(ctx)
         && ctx.hsm_keys.get(&record.name).is_some_and(|entry| entry.certificate.is_none());
     let Some(public_key) = record.public_key().filter(|_| is_pending) else { return false };
     let destroyed = ctx.hsm.destroy_signing_key(record.object(), public_key.scheme()).await;
@@ -117,7 +122,17 @@ async fn is_inactive_at_home(ctx: &Arc<KeyContext>, record: &HsmKeyRecord) -> bo
     if ctx.bundle().roster().node(&record.home).is_none() {
         return ctx.retirements.get(&record.name).is_none();
     }
+    is_inactive_at(ctx, &record.home, record).await
+}
+
+/// Whether the peer answers that it has no active key of this name, or another one.
+async fn is_inactive_at(ctx: &Arc<KeyContext>, peer: &NodeName, record: &HsmKeyRecord) -> bool {
     let request = v1::FetchKeyRequest { name: record.name.to_string() };
-    let answer = ctx.peers.call(&record.home, |mut p| async move { p.fetch_key(request).await }).await;
-    answer.is_err_and(|refusal| refusal.reason == Reason::KeyNotFound)
+    match ctx.peers.call(peer, |mut p| async move { p.fetch_key(request).await }).await {
+        Ok(response) => {
+            let signed = response.certificate.first().and_then(|statement| statement.signed.as_ref());
+            signed.is_some_and(|envelope| envelope.payload != record.to_bytes())
+        }
+        Err(refusal) => refusal.reason == Reason::KeyNotFound,
+    }
 }
