@@ -16,6 +16,7 @@ use crate::rollback::copy;
 use tally_client::{ClientError, RequestParams};
 use tally_domain::token::CardToken;
 use tally_domain::{HsmScheme, KekChange, KekNumber, Purpose, Reason};
+use tally_monitor::check_cluster;
 use tally_node::timings::Task;
 use tally_tokenization::DomainChange;
 
@@ -126,6 +127,9 @@ async fn old_store_serves_nothing_until_its_backup_is_restored() {
     sign(&client, message_params("threshold")).await.unwrap();
     let status = cluster.run_text(5, "tally node status");
     assert!(status.contains("its backup is newer") && status.contains("key second is missing"), "{status}");
+    let fault = format!("{:?}", check_cluster(&client, &[key("jwt")], &[]).await);
+    assert!(fault.contains("its backup is newer"), "{fault}");
+    check_cluster(&client, &[], &[]).await.unwrap();
 
     cluster.stop(0);
     restore::grant(&cluster);
@@ -138,6 +142,7 @@ async fn old_store_serves_nothing_until_its_backup_is_restored() {
     start(&mut cluster).await;
     assert_nothing_is_lost(&cluster, &later).await;
     cluster.run_text(0, "tally node status");
+    check_cluster(&cluster.at(0), &[key("jwt"), key("second")], &[]).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

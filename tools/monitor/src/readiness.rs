@@ -6,6 +6,7 @@ use futures_util::stream::FuturesUnordered;
 use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 use tally_client::{Client, ClientError, ExactBacking, Exit, KeySigner, KeySigners, NodeStatus};
+use tally_domain::health::FindingKind;
 use tally_domain::share::ShareState;
 use tally_domain::{KeyName, NodeName, Reason};
 use tokio::time::{Instant, timeout_at};
@@ -154,7 +155,7 @@ fn judge(name: &KeyName, reports: &[Report]) -> Result<(), Fault> {
     let unavailable = || Unready::NodesUnavailable.because(format!("no node that holds {name} has answered"));
     let verdicts = reports.iter().filter_map(|report| match report.items.get(name) {
         Some(Item::Missing) => None,
-        Some(Item::AtHome { state }) => Some(report.check_active(name, state)),
+        Some(Item::AtHome { state }) => Some(report.check_active(name, state).and(report.check_home(name))),
         Some(Item::Threshold { state }) => {
             Some(report.check_active(name, state).and(report.check_signers(name, reports)))
         }
@@ -192,6 +193,20 @@ impl Report {
             _ => Unready::KeyUnusable,
         };
         Err(reason.because(format!("{name} is {state}")))
+    }
+
+    /// After a restore, a home node may lack a key that is active, or refuse to use all of its own keys.
+    fn check_home(&self, name: &KeyName) -> Result<(), Fault> {
+        let findings = self.status.health.iter().flat_map(|health| &health.findings);
+        for finding in findings.filter(|finding| finding.kind == FindingKind::Backup && finding.is_critical()) {
+            if finding.subject == name.as_str() {
+                return Err(Unready::KeyUnusable.because(finding.to_string()));
+            }
+            if finding.subject == self.status.info.node.as_str() {
+                return Err(Unready::NodesUnavailable.because(finding.to_string()));
+            }
+        }
+        Ok(())
     }
 
     fn check_signers(&self, key: &KeyName, reports: &[Self]) -> Result<(), Fault> {

@@ -40,8 +40,10 @@ pub fn evaluate(node: &Node, visibility: &Visibility) -> Vec<Finding> {
     found.extend(cluster::keys(node, visibility));
     found.extend(cluster::blocked_limits(node, visibility));
     found.extend(hsm_backup::health::outdated(&node.hsm_backup));
+    let sees_subject = |finding: &Finding| finding.subject.parse().is_ok_and(|key| visibility.sees_key(node, &key));
+    let absent_keys = hsm_backup::health::absent_keys(&node.hsm_backup).into_iter();
+    found.extend(absent_keys.filter(|finding| visibility.sees_all() || sees_subject(finding)));
     if visibility.sees_all() {
-        found.extend(hsm_backup::health::absent_keys(&node.hsm_backup));
         found.extend(kek::held::findings(&node.kek));
         found.extend(machine::sinks(node));
         found.extend(replicas::findings(node));

@@ -6,7 +6,8 @@ use crate::features::backup::state::BackupItemState;
 use crate::state::old_state::{self, StoreAge};
 use tally_domain::health::{Finding, FindingKind};
 
-/// Why the node refuses calls for its KEKs, token domains and HSM keys, or creates no key.
+/// Why the node refuses calls for its KEKs, token domains and HSM keys, or creates no key. The subject is the
+/// node's name only if it refuses calls. The readiness checks of clients rely on that.
 pub fn outdated(ctx: &HsmBackupContext) -> Option<Finding> {
     let name = ctx.name();
     let refuses = format!("{name} refuses calls for its KEKs, token domains and HSM keys");
@@ -17,10 +18,11 @@ pub fn outdated(ctx: &HsmBackupContext) -> Option<Finding> {
             format!("{refuses}, because it was restored and cannot read its backup"),
             "mount or repair its backup directory; see `tally recovery status`",
         ),
-        _ if is_key_replaced => (
-            format!("{name} writes no backups, because its configuration names a replaced recovery key"),
-            "run `tally recovery status`",
-        ),
+        _ if is_key_replaced => {
+            let subject = format!("{name}/recovery-key");
+            let message = format!("{name} writes no backups, because its configuration names a replaced recovery key");
+            return Some(Finding::critical(FindingKind::Backup, subject, message, "run `tally recovery status`"));
+        }
         StoreAge::Current | StoreAge::NotCompared => return None,
     };
     Some(Finding::critical(FindingKind::Backup, name.as_str(), message, remedy))
