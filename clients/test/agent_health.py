@@ -2,6 +2,7 @@
 
 import fcntl
 import http.client
+import json
 import os
 import re
 import subprocess
@@ -88,8 +89,11 @@ class Health(unittest.TestCase):
         shared.tally("key retire health-old --yes")
         self.assert_check("[keys.health-old]", 1, "key health-old is retired")
         shared.tally("key create health-jwt --backing hsm --scheme ecdsa-p256 --purpose jwt")
+        published = '[keys.health-jwt]\nkid = "1"\n[jwks.all]\nkeys = ["health-jwt"]'
+        checked = subprocess.check_output([*new_agent(published).command, "--check", "--json"])
+        self.assertIs(json.loads(checked)["valid"], True)
         shared.tally("key retire health-jwt --yes")
-        self.assert_check('[keys.health-jwt]\nkid = "1"\n[jwks.all]\nkeys = ["health-jwt"]', 0, "WARNING")
+        self.assert_check(published, 1, "key health-jwt is retired")
         shared.tally("wrap create health-kek")
         self.assert_check("[keys.health-kek]", 1, "no rule lets client payouts-1 use key health-kek")
         shared.tally("domain create health-cards")

@@ -24,7 +24,7 @@ impl Agent {
             let mut lines: Vec<_> = warnings.iter().map(|warning| format!("WARNING: {warning}")).collect();
             let verdict = if warnings.is_empty() { "is valid" } else { "has no other fault" };
             lines.push(format!("{} {verdict}", self.config.display()));
-            let document = json!({ "valid": warnings.is_empty().then_some(true), "warnings": warnings });
+            let document = json!({ "valid": true, "warnings": warnings });
             return Ok(CommandOutput::success(lines.join("\n"), document));
         }
         // The agent has its own runtime.

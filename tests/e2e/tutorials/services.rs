@@ -64,6 +64,12 @@ fn five_commands_give_a_signature_and_each_template_permits_only_its_job() {
     terminal.expect("tally policy fetch copy --keep-version && cat copy/bundle.toml", "version = 6\n");
     terminal.expect("tally policy check next", "10 passed");
     mistakes_change_nothing(&terminal);
+
+    // Another client has no rule for the JWT key. That is only a warning if the agent may just publish the key.
+    let check = "tally agent --config shop/other.toml --check";
+    terminal.expect(&format!("cp login/agent.toml shop/other.toml; {check} 2>&1 || echo failed"), "pending\nfailed");
+    let published = format!("sed -e '/versions/d' -e '/^key =/d' login/agent.toml > shop/other.toml; {check} --json");
+    terminal.expect(&format!("{published} | tr -d ' \\n'"), r#""valid":true,"warnings":["[keys.login]"#);
 }
 
 fn tokens_are_restricted(terminal: &Terminal) {

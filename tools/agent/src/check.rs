@@ -35,14 +35,16 @@ pub async fn check(config: &Path) -> anyhow::Result<Vec<String>> {
     let policy = policy.map_err(|error| warnings.push(format!("the rules were not checked: {error:#}"))).ok();
     let client = &agent.client.profile().client;
     for (name, key) in keys {
-        match check_key(&key, client, policy.as_ref()).with_context(|| format!("[keys.{name}]")) {
+        check_state(&key).with_context(|| format!("[keys.{name}]"))?;
+        match check_rules(&key, client, policy.as_ref()).with_context(|| format!("[keys.{name}]")) {
             Err(error) if may_only_be_published(&agent.config, name) => warnings.push(format!("{error:#}")),
             outcome => outcome?,
         }
     }
     if let Some((sender, name)) = agent.sender.as_ref().map(|sender| sender.signer()) {
         let key = sender.exact_key(&name).await.context("[send]")?;
-        check_key(&key, &sender.profile().client, policy.as_ref()).context("[send]")?;
+        check_state(&key).context("[send]")?;
+        check_rules(&key, &sender.profile().client, policy.as_ref()).context("[send]")?;
     }
     let Some(policy) = policy else { return Ok(warnings) };
     for (name, calls) in &agent.config.domains {
@@ -62,11 +64,16 @@ async fn active_policy(client: &Client) -> anyhow::Result<LoadedBundle> {
     read::from_bytes(&signed, "the active bundle")
 }
 
-fn check_key(details: &ExactKeyDetails, client: &ClientId, policy: Option<&LoadedBundle>) -> anyhow::Result<()> {
+fn check_state(details: &ExactKeyDetails) -> anyhow::Result<()> {
     let name = &details.key.name;
     let state = details.key.state.as_str();
     // A freeze ends without a change of the configuration.
     ensure!(matches!(state, "active" | "frozen"), "key {name} is {state}, and cannot be used; list another key");
+    Ok(())
+}
+
+fn check_rules(details: &ExactKeyDetails, client: &ClientId, policy: Option<&LoadedBundle>) -> anyhow::Result<()> {
+    let name = &details.key.name;
     let Some(policy) = policy else { return Ok(()) };
     ensure!(
         may_use_key(&policy.bundle, client, name, ExactPurpose::parse(&details.exact_purpose)?),

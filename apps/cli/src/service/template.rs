@@ -260,7 +260,12 @@ impl Spec {
         let key = self.resource();
         let pin = public_key.map(|bytes| format!("public_key = \"{}\"\n", hex::encode(bytes))).unwrap_or_default();
         let served = match self.template {
-            Template::Jwt => format!("[keys.\"{key}\"]\n{pin}\n[jwks.\"{}\"]\nkeys = [\"{key}\"]\n", self.name),
+            Template::Jwt => {
+                // With the pin in the key's own table, `--check` would assume that the key may only be published.
+                let version = public_key.map(|_| format!("\n[keys.\"{key}\".versions.1]\nkey = \"{key}\"\n{pin}"));
+                let version = version.unwrap_or_default();
+                format!("[keys.\"{key}\"]\n{version}\n[jwks.\"{}\"]\nkeys = [\"{key}\"]\n", self.name)
+            }
             Template::Artifacts | Template::Wrap => format!("[keys.\"{key}\"]\n{pin}tools = true\n"),
             Template::Pay => format!("[keys.\"{key}\"]\n{pin}"),
             Template::Cards => format!("[domains.\"{key}\"]\ntokenize = true\n"),
