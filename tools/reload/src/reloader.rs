@@ -51,7 +51,6 @@ pub struct Status(Arc<Mutex<Results>>);
 
 #[derive(Default)]
 struct Results {
-    successes: u64,
     failures: u64,
     /// The parts whose files are now refused, each with the cause that was reported.
     refused_parts: BTreeMap<String, String>,
@@ -59,11 +58,6 @@ struct Results {
 }
 
 impl Status {
-    /// How often new files or a new configuration were taken up.
-    pub fn successes(&self) -> u64 {
-        self.0.lock().successes
-    }
-
     /// How many refusals were reported.
     pub fn failures(&self) -> u64 {
         self.0.lock().failures
@@ -81,10 +75,7 @@ impl Status {
         let reported = results.refused_parts.remove(name);
         match outcome {
             Ok(false) => None,
-            Ok(true) => {
-                results.successes += 1;
-                Some(format!("{name}: reloaded"))
-            }
+            Ok(true) => Some(format!("{name}: reloaded")),
             Err(error) => {
                 let cause = format!("{error:#}");
                 results.refused_parts.insert(name.into(), cause.clone());
@@ -103,7 +94,6 @@ impl Status {
             results.failures += 1;
             return format!("configuration: the old one stays in use until the next SIGHUP: {error:#}");
         }
-        results.successes += 1;
         results.refused_parts.clear();
         "configuration: reloaded".into()
     }
