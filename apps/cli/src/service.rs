@@ -13,6 +13,7 @@ use crate::policy::{ActiveBundle, Fetch};
 use folder::Folder;
 use line::Line;
 use serde_json::json;
+use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 use tally_cli_support::disk::{self, Mode};
 use tally_cli_support::output::{CommandOutput, Printer, UsageError, field};
@@ -85,11 +86,23 @@ impl Service {
         let Self::Add(add) = self;
         add.spec.check_options()?;
         let client = profile.client()?;
+        let _turn = wait_for_turn(profile.path()?, out)?;
         let folder =
             Folder::open(add.dir.clone().unwrap_or_else(|| add.spec.name.as_str().into()), &add.spec, &client)?;
         let local = LocalCluster::of_profile(profile.path()?, &client.profile().cluster);
         add.run(&Setup { spec: &add.spec, folder, profile, client, local, out }).await
     }
+}
+
+/// Commands with one profile run one after the other, because each would draft the same version of the bundle. If the
+/// file system has no locks, the nodes still refuse the second draft.
+fn wait_for_turn(profile: &Path, out: Printer) -> std::io::Result<File> {
+    let file = File::open(profile)?;
+    if let Err(TryLockError::WouldBlock) = file.try_lock() {
+        out.print_line("waiting for another `tally service add`");
+        file.lock()?;
+    }
+    Ok(file)
 }
 
 impl Add {
@@ -107,14 +120,14 @@ impl Add {
         if self.dry_run {
             let mut lines = vec!["dry run: nothing was created or written".into()];
             lines.extend(resource.is_none().then(|| field("would run", &create)));
-            return Ok(setup.report("dry-run", &lines.join("\n")));
+            return Ok(setup.report("dry-run", &lines.join("\n"), &spec.rule()));
         }
         folder.create(setup).await?;
         if resource.is_none()
             && let Err(error) = create.run(setup).await
         {
-            let action = "correct the cause, or create it with another profile or with approvals; then repeat \
-                 `tally service add`";
+            let action = "the message above is about the command below; run it as advised, or with another profile, \
+                 and then repeat `tally service add`";
             let step = NextStep::new(Actor::AnyOperator, action).command(create.to_string());
             return Ok(CommandOutput::failure(&error).next_steps([step]));
         }
@@ -124,11 +137,12 @@ impl Add {
         if !steps.is_empty() {
             steps.push(NextStep::new(Actor::You, "after these steps, repeat this `tally service add` command"));
             let lines = [vec![format!("NOT READY: service {} needs the steps below", spec.name)], folder.key_lines()?];
-            return Ok(setup.report("waiting", &lines.concat().join("\n")).next_steps(steps));
+            return Ok(setup.report("waiting", &lines.concat().join("\n"), &spec.rule()).next_steps(steps));
         }
         let start = Line::new("agent --config").arg(folder.file(AGENT_CONFIG));
         let start = NextStep::new(Actor::You, "start the service's agent").command(start.to_string());
-        Ok(setup.report("ready", &format!("READY service {}", spec.name)).next_steps([start]))
+        let rules = setup.active_rules().await?;
+        Ok(setup.report("ready", &format!("READY service {}", spec.name), &rules).next_steps([start]))
     }
 
     /// The command that creates the key, KEK or token domain.
@@ -245,9 +259,16 @@ impl Setup<'_> {
         Ok(None)
     }
 
-    fn report(&self, state: &str, headline: &str) -> CommandOutput {
+    /// The rules that name the service. The admins may have edited the template's.
+    async fn active_rules(&self) -> anyhow::Result<String> {
+        let bundle = Bundle::load(&self.active_bundle().await?.files)?;
+        let client = format!("Client::\"{}\"", self.spec.name);
+        let texts = bundle.full_rules().iter().map(|rule| rule.text.trim());
+        Ok(texts.filter(|text| text.contains(&client)).collect::<Vec<_>>().join("\n\n"))
+    }
+
+    fn report(&self, state: &str, headline: &str, rule: &str) -> CommandOutput {
         let Self { spec, folder, .. } = self;
-        let rule = spec.rule();
         let mut lines = vec![headline.to_owned(), field("folder", folder.dir().display())];
         lines.extend(rule.lines().map(|line| format!("  | {line}")));
         let json = json!({

@@ -52,6 +52,11 @@ fn five_commands_give_a_signature_and_each_template_permits_only_its_job() {
     terminal.call("ci.build", "keys/code.v1/sign/digest", &json!({ "digest": digest }), PERMITTED);
     terminal.expect(&format!("tally sign code.v1 --raw-digest {digest} --profile login/profile.toml"), DENIED);
 
+    let add = "tally service add";
+    let at_once =
+        format!("({add} files --for wrap --home node-2 & {add} shop --for cards & {add} shop --for cards; wait)");
+    let output = terminal.run(&at_once);
+    assert_eq!(output.matches("READY service").count(), 3, "{output}");
     terminal.add_and_start("files", "--for wrap --home node-2");
     terminal.call("files", "keys/files/data-key", &json!({ "context": { "app": "files" } }), PERMITTED);
     terminal.expect("tally wrap rotate files --profile files/profile.toml", DENIED);
@@ -126,6 +131,7 @@ fn mistakes_change_nothing(terminal: &Terminal) {
         terminal.expect(&format!("tally service add {arguments}"), phrase);
     }
     assert_eq!(terminal.run(state), before);
+    terminal.expect(r"printf '0\202\012' > key.p12; tally key import key.p12 --dry-run", "`tally-recover wrap`");
 }
 
 #[test]
