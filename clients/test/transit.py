@@ -431,10 +431,15 @@ class Versions(TransitCase):
         self.assertEqual(signed["public_key"], pin("transit-p256-2"))
         self.assertEqual(agent.call("GET", f"/v1/requests/{signed['request_id']}").json["key"], "transit-p256-2")
 
-        # A changed pin applies to a cached key. After a success, a batch has no status that makes clients repeat it.
-        reload(agent, rotated.replace(pin("transit-old"), pin("transit-p256")))
+        # A changed pin applies to a cached key too.
+        agent.config.write_text(rotated.replace(pin("transit-old"), pin("transit-p256")))
+        agent.process.send_signal(signal.SIGHUP)
+        cluster.wait_for("the refusal", lambda: "the old one stays in use" in agent.log())
+
+        # A start asks no node. After a success, a batch has no status that makes clients repeat it.
+        wrong = self.enterContext(self.new_agent("".join(agent.config.read_text().partition("[keys")[1:])))
         items = [{"input": b64(MESSAGE), "signature": signature} for signature in (new, old, new)]
-        put = partial(agent.call, "PUT", "/v1/transit/verify/transit-old")
+        put = partial(wrong.call, "PUT", "/v1/transit/verify/transit-old")
         reply = put({"batch_input": items})
         self.assertEqual((reply.status, outcomes(reply.json)), (200, ["ok", "PIN_MISMATCH", "NODES_UNAVAILABLE"]))
         self.assertEqual(put({"batch_input": items[1:]}).status, 502)
@@ -442,6 +447,15 @@ class Versions(TransitCase):
         reload(agent, start + signing_versions({2: "transit-p256-2"}))
         self.assertTrue(verify(new)["data"]["valid"])
         self.fails(400, "does not list", verify, old)
+
+    def test_reload_refuses_a_version_that_no_rule_permits(self) -> None:
+        self.cluster.tally(f"key create transit-early {KEYS['transit-p256-2']}")
+        agent = self.enterContext(self.new_agent("[keys.early]\n" + signing_versions({1: "transit-p256-2"})))
+        agent.config.write_text(agent.config.read_text() + signing_versions({2: "transit-early"}))
+        agent.process.send_signal(signal.SIGHUP)
+        cluster.wait_for("the refusal", lambda: "use key transit-early" in agent.log())
+        signed = agent.call("POST", "/v1/keys/early/sign/digest", {"digest": "07" * 32}).json
+        self.assertEqual(signed["public_key"], pin("transit-p256-2"))
 
     def test_retry_across_a_rotation_signs_nothing_whichever_node_is_the_new_home(self) -> None:
         settings = "[keys.moving]\n"

@@ -59,6 +59,27 @@ pub async fn check(config: &Path) -> anyhow::Result<Vec<String>> {
     Ok(warnings)
 }
 
+/// Fails if a name would get a new current version that cannot sign, because its callers would then all be refused.
+/// Like a start, this passes if the nodes do not answer.
+pub(crate) async fn check_rotations(old: &Config, new: &Agent) -> anyhow::Result<()> {
+    for name in new.config.keys.keys().filter(|name| old.keys.contains_key(name)) {
+        let current = new.config.current_key(name);
+        if current != old.current_key(name)
+            && let Ok(key) = new.client.exact_key(current).await
+        {
+            let client = &new.client.profile().client;
+            let purpose = ExactPurpose::parse(&key.exact_purpose)?;
+            // An agent that only verifies or publishes has no rule for the old version either.
+            let was_permitted =
+                |policy: &LoadedBundle| may_use_key(&policy.bundle, client, old.current_key(name), purpose);
+            let policy = active_policy(&new.client).await.ok().filter(was_permitted);
+            let rules = check_rules(&key, client, policy.as_ref());
+            check_state(&key).and(rules).with_context(|| format!("[keys.{name}]"))?;
+        }
+    }
+    Ok(())
+}
+
 async fn active_policy(client: &Client) -> anyhow::Result<LoadedBundle> {
     let signed = client.signed_policy().await?.context("the nodes do not hand out an unsigned policy")?;
     read::from_bytes(&signed, "the active bundle")

@@ -1,5 +1,6 @@
 //! Takes up changed certificates and tokens, and the configuration on SIGHUP.
 
+use crate::check::check_rotations;
 use crate::problem::Problem;
 use crate::{Agent, jwks, log, secrets, transit};
 use anyhow::{Context as _, bail};
@@ -49,7 +50,7 @@ async fn check_successor(old: &Agent, new: &Agent) -> anyhow::Result<()> {
     if let Some(mistake) = found.iter().find(|mistake| !known.contains(mistake)) {
         bail!("{mistake}");
     }
-    Ok(())
+    tokio::time::timeout(LOOKUP_TIMEOUT, check_rotations(&old.config, new)).await.unwrap_or(Ok(()))
 }
 
 /// What the nodes contradict in a configuration, such as a key's name, pin or certificate. This also loads the key sets.
