@@ -92,6 +92,11 @@ impl Install {
                 format!("delete the old key {} once the new one works", old.display()),
             ));
         }
+        let expiry = chain.first_details.not_after;
+        if CertChain::read(&tls.cert).is_ok_and(|old| expiry < old.first_details.not_after) {
+            let action = format!("renew this certificate before {expiry}: it expires sooner than the one it replaces");
+            next_steps.push(NextStep::new(Actor::You, action));
+        }
         disk::replace(&tls.cert, chain.text()?)?;
         Ok(super::render_written(&tls.cert)?.next_steps(next_steps))
     }

@@ -175,6 +175,13 @@ impl Import {
         let bytes = input::file(&self.file, FILE_MAX_BYTES as u64)?;
         let unreadable = || format!("cannot read {}", self.file.display());
         let wrapped = WrappedKeyFile::parse(&bytes);
+        // The advice to save it as UTF-8 would ruin a PKCS#12 file.
+        anyhow::ensure!(
+            !matches!(wrapped, Err(BadImport::NotText(_))),
+            "{} is not the UTF-8 text that `tally-recover wrap` or `tally-recover split` writes; a private key's own \
+             file must first go through one of them",
+            self.file.display()
+        );
         if self.fingerprint.is_some() || !matches!(wrapped, Err(BadImport::OtherFile { .. })) {
             let file = wrapped.with_context(unreadable)?;
             anyhow::ensure!(self.public_key.is_none(), UsageError("a wrapped key takes --fingerprint".into()));

@@ -270,7 +270,7 @@ fn name_conflict(ctx: &KeyContext, intent: &Intent) -> Option<Refusal> {
 
 fn name_is_pending(request: RequestId) -> Refusal {
     let detail = "an unfinished request has this name; send that request again, or choose another name if it has \
-                  expired or was rejected or cancelled";
+                  expired or was refused, rejected or cancelled";
     Refusal::new(Reason::KeyExists).with("pending_request", request.to_string()).with("detail", detail)
 }
 
