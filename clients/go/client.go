@@ -12,6 +12,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"sync"
 	"time"
 
 	"tigertally.example/tigertally/internal/contract"
@@ -28,6 +29,7 @@ type Client struct {
 	certificates          *certificates
 	// These are kept apart, so that a stream of finished requests does not displace the unfinished ones.
 	unfinished, finished, forwards stamps
+	stampingForward                sync.Mutex
 	// The signing calls that got no signature. Nodes return neither a request's content nor a denial's details later.
 	unsigned stamps
 	now      func() time.Time

@@ -67,16 +67,23 @@ func (c *Client) SignForward(p ForwardParams, opts ...Option) (*SignedForward, e
 	if err != nil {
 		return nil, err
 	}
-	s, isResumed := c.forwards.find(id, i, c.now())
-	if !isResumed {
-		s = c.newStamp(i, o)
-	}
-	request, err := c.seal(i, id, s)
+	request, err := c.seal(i, id, c.forwardStamp(i, id, o))
 	if err != nil {
 		return nil, err
 	}
-	c.forwards.put(id, s)
 	return &SignedForward{id.String(), p.Domain, NewSecret(request)}, nil
+}
+
+// forwardStamp keeps a new stamp before it is signed, so that a call that overlaps a slow signer gets the same one.
+func (c *Client) forwardStamp(i intent, id requestID, o options) stamp {
+	c.stampingForward.Lock()
+	defer c.stampingForward.Unlock()
+	s, isResumed := c.forwards.find(id, i, c.now())
+	if !isResumed {
+		s = c.newStamp(i, o)
+		c.forwards.put(id, s)
+	}
+	return s
 }
 
 func forwardRPC(domain string) rpc {
