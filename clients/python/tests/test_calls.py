@@ -60,6 +60,14 @@ class Retries(Scripted):
         client.sign(HELLO, accept, **once)
         self.assertEqual(seen, seen[:1] * 3)
 
+    def test_a_subclass_of_profile_can_sign_without_a_key_file(self) -> None:
+        class Remote(tally.Profile):
+            def sign(self, message: bytes) -> tuple[str, bytes]:
+                return PROFILE.sign(message)
+
+        remote = Remote(PROFILE.tenant, PROFILE.client, PROFILE.cluster, PROFILE.endpoints, b"", b"", b"", b"")
+        self.assertIn(PROFILE.key_id.encode(), sign_intent(remote, HELLO, {}).envelope)
+
     def test_a_call_with_a_salt_is_resumed_and_repeated_with_the_same_bytes(self) -> None:
         seen, reasons = [], ["VOTERS", "VOTERS", "REQUEST_ID_CONFLICT"]
         client = self.client(Tokenize=refusing(reasons, seen, answering(token="tok_1")))

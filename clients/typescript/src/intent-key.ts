@@ -35,7 +35,8 @@ export interface IntentKey {
   /** The public key, in roster format. */
   id: string;
   sign(message: Uint8Array): Uint8Array;
-  signAsync(message: Uint8Array): Promise<Uint8Array>;
+  /** Only a key behind a callback has it. */
+  signAsync?(message: Uint8Array): Promise<Uint8Array>;
 }
 
 export function localKey(line: string): IntentKey {
@@ -45,7 +46,7 @@ export function localKey(line: string): IntentKey {
   const key = createPrivateKey({ key: der, format: "der", type: "pkcs8" });
   const signNow = (message: Uint8Array) =>
     kind === "ed25519" ? sign(null, message, key) : withLowS(sign("sha256", message, key), "der");
-  return { id: rosterForm(createPublicKey(key)), sign: signNow, signAsync: async (message) => signNow(message) };
+  return { id: rosterForm(createPublicKey(key)), sign: signNow };
 }
 
 export function callbackKey(signer: IntentSigner): IntentKey {

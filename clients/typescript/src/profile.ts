@@ -99,8 +99,9 @@ export class Profile {
   }
 
   /** Like `sign`, but also works with an `IntentSigner`. */
-  signAsync(message: Uint8Array): Promise<Uint8Array> {
-    return this.#intentKey.signAsync(message);
+  async signAsync(message: Uint8Array): Promise<Uint8Array> {
+    // A subclass may override `sign`.
+    return this.#intentKey.signAsync?.(message) ?? this.sign(message);
   }
 }
 

@@ -282,3 +282,16 @@ test("invalid arguments are not sent, and their errors quote no card number", as
     );
   }
 });
+
+test("a profile that overrides `sign` signs the client's requests with it", async () => {
+  const signatures = [];
+  const node = await scripted({
+    tokenize({ intent }) {
+      signatures.push(hex(intent.signatures[0].signature));
+      throw refusal("POLICY_DENIED");
+    },
+  });
+  node.profile.sign = () => bytes("0707");
+  await assert.rejects(node.tokenize("cards", { number: CARD }), tally.Denied);
+  assert.equal(signatures[0], "0707");
+});

@@ -7,6 +7,7 @@ import stat
 import tomllib
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from functools import cached_property
 from pathlib import Path
 from typing import Self
 
@@ -54,7 +55,7 @@ class Profile:
         if not self.endpoints or not all(str(url).startswith("https://") for url in self.endpoints):
             raise UsageError('`endpoints` must be a list of URLs such as "https://127.0.0.1:7101"')
         if not self.intent_signer:
-            self._private_key()
+            self.sign(b"")
 
     @classmethod
     def load(cls, path: str | os.PathLike[str] | None = None, *, intent_signer: IntentSigner | None = None) -> Self:
@@ -81,10 +82,11 @@ class Profile:
         names = table["tenant"], table["client"], table["cluster"]
         return cls(*names, endpoints, *tls, intent_key, intent_signer=intent_signer, tls_files=files)
 
-    @property
+    @cached_property
     def key_id(self) -> str:
         """The public intent key, in roster format."""
-        return self.intent_signer.key_id if self.intent_signer else roster_form(self._private_key().public_key())
+        # A subclass may override `sign`, and have no key of its own.
+        return self.intent_signer.key_id if self.intent_signer else self.sign(b"")[0]
 
     def sign(self, message: bytes) -> tuple[str, bytes]:
         """Signs with the intent key. Returns the public key in roster format and the signature."""
