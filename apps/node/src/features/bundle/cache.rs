@@ -35,10 +35,11 @@ impl LoadedBundles {
     }
 }
 
-/// As [`load_stored`], for a caller that can do without the bundle. Only one such load runs at a time.
+/// As [`load_stored`], for a caller that can do without the bundle. Only one such load runs at a time, and
+/// concurrent callers then share its result.
 pub(super) fn try_load(ctx: &BundleContext, digest: &Digest) -> Option<Arc<Bundle>> {
     ctx.loaded.get(digest).or_else(|| {
-        let _loading = ctx.loaded.optional_load.try_lock()?;
+        let _loading = crate::blocking::lock(&ctx.loaded.optional_load);
         load_stored(ctx, digest).ok()
     })
 }
