@@ -10,6 +10,7 @@ from pathlib import Path
 
 import archive
 import compare
+import count
 import ecdsa_cluster
 import events
 import forward
@@ -59,12 +60,16 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--only", action="append", choices=names, help="measure only this section; can be repeated")
     parser.add_argument("--programs", type=Path, help="build nothing, and measure clusters of this folder's programs")
-    compare.add_arguments(parser.add_subparsers(dest="command").add_parser("compare", help=compare.__doc__))
+    commands = parser.add_subparsers(dest="command")
+    compare.add_arguments(commands.add_parser("compare", help=compare.__doc__))
+    count.add_arguments(commands.add_parser("count", help=count.__doc__))
     arguments = parser.parse_args()
     # Leaving by an exception stops the processes that have been started.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
     if arguments.command == "compare":
         return compare.run(arguments)
+    if arguments.command == "count":
+        return count.run(arguments)
     selected = arguments.only or (list(SECTIONS) if arguments.programs else names)
     if arguments.programs and not set(selected) <= set(SECTIONS):
         parser.error(f"with --programs, choose from: {', '.join(SECTIONS)}")

@@ -16,19 +16,19 @@ from table import RUNS, header, number, row
 
 VERSIONS = ("release", "current")
 
-# For each row: its title, the highest acceptable ratio of CPU time, and the key.
+# For each row: its title and the key.
 THRESHOLD = {
-    "ed25519": ("Ed25519", 0.35, "fast"),
-    "ecdsa": ("ECDSA", 0.33, "hot"),
-    "ed25519-limit": ("Ed25519 under a limit", 0.4, "fast-limited"),
-    "ecdsa-limit": ("ECDSA under a limit", 0.4, "hot-limited"),
+    "ed25519": ("Ed25519", "fast"),
+    "ecdsa": ("ECDSA", "hot"),
+    "ed25519-limit": ("Ed25519 under a limit", "fast-limited"),
+    "ecdsa-limit": ("ECDSA under a limit", "hot-limited"),
 }
-# For each row: its title, the highest acceptable ratio of CPU time, the arguments of `tally bench`, and the method.
+# For each row: its title, the arguments of `tally bench`, and the method.
 SINGLE_NODE = {
-    "p256": ("P-256 in the HSM", 0.55, "sign jwt --message-bytes 40", "Sign"),
-    "wrap": ("wrap 32 bytes", 0.65, "wrap vault", "Wrap"),
-    "tokenize": ("`Tokenize`", 0.65, "token cards", "Tokenize"),
-    "reveal": ("`Reveal`", 0.65, "token cards --purpose refund", "Reveal"),
+    "p256": ("P-256 in the HSM", "sign jwt --message-bytes 40", "Sign"),
+    "wrap": ("wrap 32 bytes", "wrap vault", "Wrap"),
+    "tokenize": ("`Tokenize`", "token cards", "Tokenize"),
+    "reveal": ("`Reveal`", "token cards --purpose refund", "Reveal"),
 }
 ROWS = [*THRESHOLD, *SINGLE_NODE, "loopback", "round-trips", "distant"]
 
@@ -36,8 +36,6 @@ ROWS = [*THRESHOLD, *SINGLE_NODE, "loopback", "round-trips", "distant"]
 NEAR_MS, FAR_MS = 40, 150
 # The number of requests in a run of one caller, by round-trip time. A longer delay hides more of the noise.
 REQUESTS = {0: 41, NEAR_MS: 5, FAR_MS: 3}
-# The lowest acceptable rate of one client under a limit, at FAR_MS.
-DISTANT_RATE_MIN = 150
 
 # The runs of each measurement, by version.
 Results = dict[str, dict[str, list[Figures]]]
@@ -90,7 +88,7 @@ class Comparison:
             self.arguments.json.write_text(json.dumps(self.results, indent=1) + "\n")
 
     def measure_latencies(self, round_trip_ms: int) -> None:
-        for name, (_, _, key) in THRESHOLD.items():
+        for name, (_, key) in THRESHOLD.items():
             workload = partial(Contender.latency, key=key, round_trip_ms=round_trip_ms, count=REQUESTS[round_trip_ms])
             self.measure(f"{name} at {round_trip_ms} ms", workload, distant=round_trip_ms > 0)
         for version in VERSIONS:
@@ -99,9 +97,9 @@ class Comparison:
     def measure_row(self, name: str) -> None:
         seconds = self.arguments.seconds
         if name in THRESHOLD:
-            self.measure(name, lambda cluster: cluster.sustained_cost(THRESHOLD[name][2], seconds))
+            self.measure(name, lambda cluster: cluster.sustained_cost(THRESHOLD[name][1], seconds))
         elif name in SINGLE_NODE:
-            self.measure(name, lambda cluster: cluster.cost(*SINGLE_NODE[name][2:], seconds))
+            self.measure(name, lambda cluster: cluster.cost(*SINGLE_NODE[name][1:], seconds))
         elif name == "loopback":
             self.measure_latencies(0)
         elif name == "round-trips":
@@ -121,25 +119,18 @@ def spread(runs: list[float]) -> str:
     return f"{median} ({number(min(runs))} to {number(max(runs))})" if len(runs) > 1 else median
 
 
-def target_row(title: str, runs: list[list[float]], target: str, is_met: Callable[[float, float], bool]) -> None:
-    """`is_met` gets the current code's median, and its ratio to that of the release."""
-    release, current = map(statistics.median, runs)
-    verdict = "yes" if is_met(current, current / release) else "no"
-    row(title, *map(spread, runs), current / release, target, verdict)
+def ratio_row(title: str, runs: list[list[float]]) -> None:
+    baseline, current = map(statistics.median, runs)
+    row(title, *map(spread, runs), current / baseline)
 
 
-def ratio_row(title: str, runs: list[list[float]], ratio_max: float) -> None:
-    target_row(title, runs, f"ratio at most {ratio_max}", lambda _, ratio: ratio <= ratio_max)
-
-
-def vault_row(results: Results) -> None:
-    title, runs = "P-256 in the HSM, per second", series(results, "p256", "rate")
-    if "vault" in results["p256"]:
-        rates = [figures["rate"] for figures in results["p256"]["vault"]]
-        target_row(title, runs, f"above Vault's {spread(rates)}", lambda rate, _: rate > statistics.median(rates))
-    else:
-        missing = " or ".join(f"`{name}`" for name in transit.missing_programs())
-        row(title, *map(spread, runs), "", "above Vault's", f"not measured: no {missing} on the `PATH`")
+def report_vault(results: Results) -> None:
+    if "vault" not in results["p256"]:
+        print(f"\nVault was not measured: no {' or '.join(transit.missing_programs())} on the PATH.")
+        return
+    header("Against Vault", "measure", "Vault", "current", "ratio")
+    rates = [[figures["rate"] for figures in results["p256"][version]] for version in ("vault", "current")]
+    ratio_row("P-256 signatures per second", rates)
 
 
 def round_trips_row(results: Results, name: str) -> None:
@@ -149,28 +140,26 @@ def round_trips_row(results: Results, name: str) -> None:
         [(far_ms - near_ms) / (FAR_MS - NEAR_MS) for near_ms, far_ms in zip(*version, strict=True)]
         for version in zip(near, far, strict=True)
     ]
-    trips_max = 2 if name.endswith("limit") else 1
-    # Noise at the shorter delay lowers the estimate. The verdict therefore rests on a bound that noise cannot fake.
-    is_met = statistics.median(far[1]) < (trips_max + 1) * FAR_MS
-    target_row(f"{THRESHOLD[name][0]}, round trips", trips, f"at most {trips_max}", lambda *_: is_met)
+    ratio_row(f"{THRESHOLD[name][0]}, round trips", trips)
 
 
 def report(results: Results) -> None:
-    header("Targets", "measure", *VERSIONS, "ratio", "target", "met")
-    for name, (title, ratio_max, *_) in (THRESHOLD | SINGLE_NODE).items():
+    header("Against the release", "measure", *VERSIONS, "ratio")
+    for name, (title, *_) in (THRESHOLD | SINGLE_NODE).items():
         if name in results:
-            ratio_row(f"{title}, CPU ms", series(results, name, "cpu_ms"), ratio_max)
+            ratio_row(f"{title}, CPU ms", series(results, name, "cpu_ms"))
     if "p256" in results:
-        vault_row(results)
+        ratio_row("P-256 in the HSM, per second", series(results, "p256", "rate"))
     for name in THRESHOLD:
         if f"{name} at {FAR_MS} ms" in results:
             round_trips_row(results, name)
     if "distant" in results:
-        title, runs = f"Ed25519 under a limit at {FAR_MS} ms, per second", series(results, "distant", "rate")
-        target_row(title, runs, f"at least {DISTANT_RATE_MIN}", lambda rate, _: rate >= DISTANT_RATE_MIN)
+        ratio_row(f"Ed25519 under a limit at {FAR_MS} ms, per second", series(results, "distant", "rate"))
     for name, (title, *_) in THRESHOLD.items():
         if f"{name} at 0 ms" in results:
-            ratio_row(f"{title}, 1 caller, p50 ms", series(results, f"{name} at 0 ms", "p50_ms"), 1)
+            ratio_row(f"{title}, 1 caller, p50 ms", series(results, f"{name} at 0 ms", "p50_ms"))
+    if "p256" in results:
+        report_vault(results)
     if delays := [ms for ms in REQUESTS if f"ed25519 at {ms} ms" in results]:
         header("Latency", "1 caller, p50 ms", *(f"{version} at {ms} ms" for ms in delays for version in VERSIONS))
         for name, (title, *_) in THRESHOLD.items():

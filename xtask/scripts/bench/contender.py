@@ -6,7 +6,7 @@ import subprocess
 import time
 import urllib.request
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -110,8 +110,8 @@ class Contender(Cluster):
         if self.proxy:
             self.proxy.round_trip_ms.value = 0
 
-    def cpu_ms(self) -> float:
-        """The CPU time of all nodes and their HSM processes."""
+    def processes(self) -> set[int]:
+        """All nodes and their child processes."""
         lists = [file for pid in self.pids for file in Path(f"/proc/{pid}").glob("task/*/children")]
         children = []
         for file in lists:
@@ -119,7 +119,10 @@ class Contender(Cluster):
                 children += file.read_text().split()
             except (FileNotFoundError, ProcessLookupError):
                 continue  # The thread has ended, and another one has inherited its children.
-        return sum(map(process_cpu_ms, {*self.pids, *map(int, children)}))
+        return {*self.pids, *map(int, children)}
+
+    def cpu_ms(self) -> float:
+        return sum(map(process_cpu_ms, self.processes()))
 
     def metrics(self) -> str:
         opener, pages = urllib.request.build_opener(urllib.request.ProxyHandler({})), []
@@ -160,15 +163,22 @@ class Contender(Cluster):
             pass
         return measurement(arguments, output)
 
-    def cost(self, arguments: str, method: str, seconds: int) -> Figures:
+    def warm_up(self, arguments: str) -> None:
+        """The first signature of each pair of nodes after a start costs far more than the others."""
+        self.bench(f"{arguments} --concurrency 16 --count 16 --seconds 600")
+
+    def cost(
+        self, arguments: str, method: str, seconds: int, observer: AbstractContextManager[None] | None = None
+    ) -> Figures:
         """Measures a window within a load of 16 callers. `method` is the gRPC method whose calls are counted."""
         # Before it reveals cards, `tally bench` tokenizes them for the same time.
         before, start = self.sample(method), time.monotonic() + (seconds if method == "Reveal" else 0)
         with self.loaded(f"{arguments} --concurrency 16 --seconds {seconds}") as output:
             time.sleep(start + WINDOW_START * seconds - time.monotonic())
-            first = self.sample(method)
-            time.sleep(max(0, start + seconds - time.monotonic()))
-            last = self.sample(method)
+            with observer or nullcontext():
+                first = self.sample(method)
+                time.sleep(max(0, start + seconds - time.monotonic()))
+                last = self.sample(method)
         result, counted = measurement(arguments, output), self.sample(method).calls - before.calls
         if counted != result.count:
             raise SystemExit(f"`tally bench {arguments}` made {result.count} calls, but the nodes counted {counted}")
@@ -185,8 +195,7 @@ class Contender(Cluster):
         """
         arguments = self.signing(key)
         refresh_ms = 0 if is_ecdsa(key) else self.refresh_cpu_ms(key)
-        # The first signature of each pair of nodes after a start costs far more than the others.
-        self.bench(f"{arguments} --concurrency 16 --count 16 --seconds 600")
+        self.warm_up(arguments)
         figures = self.cost(arguments, "Sign", seconds)
         price = 0.0
         if figures["surplus"] and is_ecdsa(key):
