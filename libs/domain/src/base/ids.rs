@@ -1,5 +1,6 @@
 //! Names and numbers that identify things. Each has its own type, so that none can be mistaken for another.
 
+use smol_str::SmolStr;
 use std::fmt;
 
 /// Deprecated name of [`ApproverName`].
@@ -21,11 +22,12 @@ pub struct BadName {
     pub given: String,
 }
 
-fn validate_name(what: &'static str, given: &str) -> Result<String, BadName> {
+/// A request copies its names dozens of times, and a copy of a `SmolStr` never allocates.
+fn validate_name(what: &'static str, given: &str) -> Result<SmolStr, BadName> {
     let has_valid_length = (1..=NAME_MAX_BYTES).contains(&given.len());
     let has_valid_chars = given.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-'));
     if has_valid_length && has_valid_chars {
-        Ok(given.to_owned())
+        Ok(SmolStr::new(given))
     } else {
         Err(BadName { what, given: given.chars().take(NAME_MAX_BYTES).collect() })
     }
@@ -35,7 +37,7 @@ macro_rules! name {
     ($(#[$doc:meta])* $t:ident, $what:literal) => {
         $(#[$doc])*
         #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub struct $t(String);
+        pub struct $t(SmolStr);
 
         impl $t {
             /// Parses the name.
