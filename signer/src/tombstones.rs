@@ -80,6 +80,7 @@ pub fn decode(bytes: &[u8]) -> Option<Tombstone> {
         key: KeyName::parse(&body.key).ok()?,
         action: Action::from_number(body.action)?,
         at: UnixMillis(body.received_at_ms),
+        expirable_since: None,
     };
     let outcome = if body.completed { TombstoneOutcome::Completed } else { TombstoneOutcome::Unknown };
     Some(Tombstone { reserved_id, outcome, inherited: true, first_entry: None, result_entry: None })

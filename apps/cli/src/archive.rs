@@ -73,6 +73,12 @@ fn describe(info: &ArchiveInfo, proposed_ms: Option<u64>) -> Vec<String> {
     } else {
         lines.extend(expired.map(|entries| field("to drop", entries)));
     }
+    if let Some(period) = info.tombstone_expiry_ms.map(format_duration) {
+        let oldest = info.oldest_expirable_ms.map(|ms| format!("; the oldest is from {}", UnixMillis(ms)));
+        let oldest = oldest.unwrap_or_default();
+        lines.push(field("tombstones", format!("those of card and wrap calls expire after {period}{oldest}")));
+    }
+    lines.extend(info.expiry_mark_ms.map(|ms| field("expiry mark", UnixMillis(ms))));
     lines.extend(info.holds.iter().map(|hold| field("held back", &hold.message)));
     lines
 }

@@ -37,6 +37,12 @@ pub struct ArchiveInfo {
     pub holds: Vec<RetentionHold>,
     /// Problems with the archive, each with its remedy.
     pub faults: Vec<String>,
+    /// The configured period after which tombstones of card and wrap calls expire, if there is one.
+    pub tombstone_expiry_ms: Option<u64>,
+    /// The expiry mark: the latest `not_before` of an intent whose tombstone has expired, in Unix milliseconds.
+    pub expiry_mark_ms: Option<u64>,
+    /// The earliest `not_before` of the tombstones that can expire, in Unix milliseconds.
+    pub oldest_expirable_ms: Option<u64>,
 }
 
 /// A reason to keep audit log entries on the node after their retention has ended.
@@ -77,5 +83,8 @@ fn archive(response: v1::GetArchiveResponse) -> Result<ArchiveInfo, BadField> {
         expired_until_ms: response.expired_until_ms,
         holds: response.holds.into_iter().map(hold).collect(),
         faults: response.faults,
+        tombstone_expiry_ms: response.tombstone_expiry_ms,
+        expiry_mark_ms: response.expiry_mark_ms,
+        oldest_expirable_ms: response.oldest_expirable_ms,
     })
 }

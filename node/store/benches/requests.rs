@@ -82,6 +82,7 @@ fn batch(n: u64, nth: usize) -> WriteBatch {
             key: key("fast"),
             action: Action::Sign,
             at: AT,
+            expirable_since: None,
         }),
         1 => Write::Vote { attempt, message: blob(690), body: blob(220) },
         2 => Write::Release { attempt, partial: blob(185), certificate: blob(1_380) },

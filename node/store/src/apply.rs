@@ -68,6 +68,7 @@ fn apply_edit(c: &Connection, logged: &LoggedEntries<'_>, write: &Write, edit: E
         Edit::PutInherited(inherited) => state_sync::put_inherited_request(c, &inherited),
         Edit::PutTombstone(tombstone) => crate::tombstones::put(c, &tombstone),
         Edit::DeleteRequest(request) => crate::tombstones::delete_request(c, request),
+        Edit::Expiry(edit) => crate::expiry::apply(c, &edit),
         Edit::CountInterrupted(row) => checks::put_interrupted(c, &row),
         Edit::ResetInterrupted(key) => checks::reset_interrupted(c, key),
         Edit::PutKey(name, row) => epoch::put_key(c, name, &row),

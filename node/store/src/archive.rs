@@ -23,7 +23,10 @@ pub fn store(c: &Connection, write: &ArchiveWrite) -> Result<(), StoreError> {
         }
         ArchiveWrite::Drop { before, announced_by } => drop_entries(c, *before, *announced_by),
         // The rules turn these into other edits.
-        ArchiveWrite::Shrink { .. } | ArchiveWrite::Inherit(_) => Ok(()),
+        ArchiveWrite::Shrink { .. }
+        | ArchiveWrite::Inherit(_)
+        | ArchiveWrite::Expire { .. }
+        | ArchiveWrite::InheritExpiryMark(_) => Ok(()),
     }
 }
 
@@ -66,10 +69,17 @@ pub fn key(c: &Connection) -> Read<Option<Vec<u8>>> {
 
 pub fn marks(c: &Connection) -> Read<ArchiveMarks> {
     let sql = "SELECT COALESCE((SELECT MAX(end_entry) FROM archive_segment), 0),
-                      COALESCE((SELECT first_stored FROM log_start), 0), (SELECT announced_by FROM log_start)";
+                      COALESCE((SELECT first_stored FROM log_start), 0), (SELECT announced_by FROM log_start),
+                      (SELECT not_before FROM expiry_mark), (SELECT MIN(not_before) FROM tombstone_expiry)";
     let marks = first(c, sql, [], |row| {
-        let announced_by = column::<Option<i64>>(row, 2)?.map(i64::cast_unsigned);
-        Ok(ArchiveMarks { archived: number(row, 0)?, first_stored: number(row, 1)?, announced_by })
+        let optional = |index| column::<Option<i64>>(row, index).map(|value| value.map(i64::cast_unsigned));
+        Ok(ArchiveMarks {
+            archived: number(row, 0)?,
+            first_stored: number(row, 1)?,
+            announced_by: optional(2)?,
+            expiry_mark: optional(3)?.map(UnixMillis),
+            oldest_expirable: optional(4)?.map(UnixMillis),
+        })
     })?;
     Ok(marks.unwrap_or_default())
 }

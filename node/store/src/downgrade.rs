@@ -15,7 +15,8 @@ impl SqliteStore {
     /// Converts the file so that [`PREVIOUS_RELEASE`] can open it, and closes it. Opening it here migrates it again.
     ///
     /// # Errors
-    /// [`StoreError::Unavailable`] if the file is a replica's copy or has repeatable votes, or if the disk fails.
+    /// [`StoreError::Unavailable`] if the file is a replica's copy, has repeatable votes or an expiry mark, or if the
+    /// disk fails.
     pub fn downgrade(self) -> Result<(), StoreError> {
         self.writer.handle().transact(|c| {
             if history::is_replica_copy(c)? {
@@ -24,6 +25,10 @@ impl SqliteStore {
             }
             if crate::bundle::has_repeatable_rounds(c)? {
                 let detail = format!("the node has taken part in a revote, which {PREVIOUS_RELEASE} cannot read");
+                return Err(StoreError::Unavailable { detail });
+            }
+            if crate::expiry::mark(c)?.is_some() {
+                let detail = format!("tombstones have expired, and {PREVIOUS_RELEASE} would not refuse their intents");
                 return Err(StoreError::Unavailable { detail });
             }
             migrate::run_migration(c, PREVIOUS_SCHEMA, include_str!("../migrations/downgrade.sql"))

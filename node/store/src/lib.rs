@@ -23,6 +23,7 @@ mod compaction;
 mod downgrade;
 mod epoch;
 mod evidence;
+mod expiry;
 mod freeze;
 mod hsm_backup;
 pub mod io_state;

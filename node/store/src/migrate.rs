@@ -11,7 +11,7 @@ use tally_ports::store::StoreError;
 ///
 /// A node does not serve while they run, so work that grows with the store belongs in the background, as in
 /// [`crate::compaction`]. Undo each unreleased migration in `migrations/downgrade.sql`.
-pub const MIGRATIONS: [&str; 31] = [
+pub const MIGRATIONS: [&str; 32] = [
     include_str!("../migrations/0001_first.sql"),
     include_str!("../migrations/0002_hsm_keys.sql"),
     include_str!("../migrations/0003_keks.sql"),
@@ -43,6 +43,7 @@ pub const MIGRATIONS: [&str; 31] = [
     include_str!("../migrations/0029_evidence.sql"),
     include_str!("../migrations/0030_bundle_rounds.sql"),
     include_str!("../migrations/0031_kept_keys.sql"),
+    include_str!("../migrations/0032_expiry.sql"),
 ];
 
 /// How often long work reports that it is still running, so that an operator does not take it for a hang.

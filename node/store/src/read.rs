@@ -165,6 +165,20 @@ pub fn checkpoint(c: &Connection) -> Result<Option<CheckpointRow>, StoreError> {
     })
 }
 
+/// Reads the first seven columns of a request or a tombstone.
+pub fn reserved_id(row: &Row<'_>) -> Result<ReserveId, StoreError> {
+    Ok(ReserveId {
+        tenant: name(row, 0)?,
+        request: RequestId(column(row, 1)?),
+        intent_digest: Digest(column(row, 2)?),
+        client: name(row, 3)?,
+        key: name(row, 4)?,
+        action: action(row, 5)?,
+        at: UnixMillis(number(row, 6)?),
+        expirable_since: None,
+    })
+}
+
 fn request_row(c: &Connection, row: &Row<'_>) -> Result<RequestRow, StoreError> {
     let state = match (packed::optional(c, row, 8)?, column::<Option<String>>(row, 7)?) {
         (Some(result), _) => RequestState::Completed(result),
@@ -172,15 +186,7 @@ fn request_row(c: &Connection, row: &Row<'_>) -> Result<RequestRow, StoreError> 
         (None, None) => RequestState::Received,
     };
     Ok(RequestRow {
-        reserved_id: ReserveId {
-            tenant: name(row, 0)?,
-            request: RequestId(column(row, 1)?),
-            intent_digest: Digest(column(row, 2)?),
-            client: name(row, 3)?,
-            key: name(row, 4)?,
-            action: action(row, 5)?,
-            at: UnixMillis(number(row, 6)?),
-        },
+        reserved_id: crate::expiry::with_time(c, reserved_id(row)?, number(row, 10)?)?,
         state,
         updated_at: UnixMillis(number(row, 9)?),
         position: number(row, 10)?,

@@ -6,20 +6,22 @@
 use crate::packed;
 use crate::read::{self, number};
 use crate::sql::{column, first};
-use crate::{approvals, archive, bundle, checks, freeze, kek, retirement, state_sync, tombstones};
+use crate::{approvals, archive, bundle, checks, expiry, freeze, kek, retirement, state_sync, tombstones};
 use rusqlite::{Connection, Params, params};
 use std::cell::RefCell;
 use tally_domain::activation::BundleName;
 use tally_domain::inherited::InheritedRequest;
 use tally_domain::key::end::RetirementState;
-use tally_domain::{Digest, FreezeName, Incarnation, KekNumber, KekState, KeyName, NodeName, RequestId, Tenant};
+use tally_domain::{
+    Digest, FreezeName, Incarnation, KekNumber, KekState, KeyName, NodeName, RequestId, Tenant, UnixMillis,
+};
 use tally_ports::hsm::KekId;
 use tally_ports::store::rules::{
     ActiveBundle, Activity, KeyBlockers, Progress, Read, RequestBlockers, RequestRef, StoredAttempt, Tables,
 };
 use tally_ports::store::{
-    ApprovalRow, ArchiveMarks, AttemptId, EpochRow, HsmKeyRow, InterruptedCheck, KeyRow, PeerHead, RequestRow,
-    SegmentRow, ShrinkCandidate, StateSyncRow, SyncSourceRow, SyncedKeyName, Tombstone,
+    ApprovalRow, ArchiveMarks, AttemptId, EpochRow, ExpiryRow, HsmKeyRow, InterruptedCheck, KeyRow, PeerHead,
+    RequestRow, SegmentRow, ShrinkCandidate, StateSyncRow, SyncSourceRow, SyncedKeyName, Tombstone,
 };
 
 /// Answers that the rules ask for repeatedly within one transaction. They stay true for as long as it applies only
@@ -29,6 +31,7 @@ pub struct Memo {
     pub log_size: Option<u64>,
     state_sync: Option<Option<StateSyncRow>>,
     active_bundle: Option<Option<ActiveBundle>>,
+    expiry_mark: Option<Option<UnixMillis>>,
     /// The last KEK version that was found.
     kek_state: Option<(KeyName, KekNumber, KekState)>,
     /// The last key that was found to be neither frozen nor retired.
@@ -128,6 +131,14 @@ impl Tables for SqlTables<'_> {
 
     fn shrink_candidate(&self, request: RequestRef<'_>) -> Read<Option<ShrinkCandidate>> {
         tombstones::candidate(self.0, request)
+    }
+
+    fn expiry_mark(&self) -> Read<Option<UnixMillis>> {
+        read_once(&mut self.1.borrow_mut().expiry_mark, || expiry::mark(self.0))
+    }
+
+    fn expirable(&self, until: UnixMillis, limit: u32) -> Read<Vec<ExpiryRow>> {
+        expiry::expirable(self.0, until, limit)
     }
 
     fn archive_key(&self) -> Read<Option<Vec<u8>>> {

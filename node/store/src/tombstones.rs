@@ -1,10 +1,10 @@
 //! Tombstones, and the requests that may shrink to one. The names and the outcome of a tombstone are in a row of
 //! `tombstone_kind`, which it shares with all similar ones.
 
-use crate::read::{action, name, number};
+use crate::read::{name, number, reserved_id};
 use crate::sql::{all, column, damaged, first, run};
 use rusqlite::{Connection, Row, params};
-use tally_domain::{Digest, RequestId, Tenant, UnixMillis};
+use tally_domain::{RequestId, Tenant, UnixMillis};
 use tally_ports::store::rules::{Read, RequestRef};
 use tally_ports::store::{RequestOrigin, ReserveId, ShrinkCandidate, StoreError, Tombstone, TombstoneOutcome};
 
@@ -108,7 +108,7 @@ pub fn candidates(c: &Connection, from: u64, limit: u32) -> Read<Vec<ShrinkCandi
 }
 
 fn candidate_row(c: &Connection, row: &Row<'_>) -> Read<ShrinkCandidate> {
-    let reserved_id = reserved_id(row)?;
+    let reserved_id = crate::expiry::with_time(c, reserved_id(row)?, number(row, 10)?)?;
     let result_entry = crate::records::result_entry(c, &reserved_id.tenant, &reserved_id.request)?;
     Ok(ShrinkCandidate {
         reserved_id,
@@ -129,18 +129,6 @@ fn tombstone_row(row: &Row<'_>) -> Read<Tombstone> {
         first_entry: entry(row, 9)?,
         result_entry: entry(row, 10)?,
         inherited: column(row, 11)?,
-    })
-}
-
-fn reserved_id(row: &Row<'_>) -> Read<ReserveId> {
-    Ok(ReserveId {
-        tenant: name(row, 0)?,
-        request: RequestId(column(row, 1)?),
-        intent_digest: Digest(column(row, 2)?),
-        client: name(row, 3)?,
-        key: name(row, 4)?,
-        action: action(row, 5)?,
-        at: UnixMillis(number(row, 6)?),
     })
 }
 

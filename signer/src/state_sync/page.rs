@@ -33,6 +33,9 @@ pub struct Page {
     /// [Encoded tombstones](crate::tombstones::encode). They exist only from bundle edition 3.
     #[prost(bytes = "vec", repeated, tag = "10")]
     pub tombstones: Vec<Vec<u8>>,
+    /// The source's expiry mark, in the page after its last tombstone. It exists only from bundle edition 4.
+    #[prost(uint64, optional, tag = "11")]
+    pub expiry_mark_ms: Option<u64>,
 }
 
 /// A reservation (`VotedReservation`) with its limit bucket.

@@ -129,6 +129,10 @@ fn read_section(store: &dyn Store, cursor: Cursor, limit: u32, page: &mut Page) 
             let rows = store.list_tombstones(after.as_ref().map(|(tenant, id)| (tenant, id)), limit)?;
             let last = fill(&mut page.tombstones, rows, |row| Ok(Some(crate::tombstones::encode(row))))?;
             let last = last.map(|row| RequestKey::new(&row.reserved_id.tenant, row.reserved_id.request));
+            // Read last, so that the mark covers the tombstones that have expired during the sync.
+            if last.is_none() {
+                page.expiry_mark_ms = store.archive_marks()?.expiry_mark.map(|mark| mark.0);
+            }
             last.map_or(InheritedRequests(None), |key| Cursor::Tombstones(Some(key)))
         }
         InheritedRequests(after) => {

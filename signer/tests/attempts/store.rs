@@ -88,6 +88,7 @@ impl Shipped {
             key: intent.key.clone(),
             action: intent.action,
             at: NOW,
+            expirable_since: None,
         }
     }
 
@@ -156,6 +157,8 @@ impl Tables for View<'_> {
     not_modelled! {
         verdicts(RequestRef<'_>) -> Vec<ApprovalRow>;
         shrink_candidate(RequestRef<'_>) -> Option<ShrinkCandidate>;
+        expiry_mark() -> Option<tally_domain::UnixMillis>;
+        expirable(tally_domain::UnixMillis, u32) -> Vec<tally_ports::store::ExpiryRow>;
         archive_key() -> Option<Vec<u8>>;
         archive_marks() -> ArchiveMarks;
         segment_containing(u64) -> Option<SegmentRow>;

@@ -81,7 +81,7 @@ pub fn body(bytes: &[u8]) -> Verdict {
 
 fn tombstone() -> Tombstone {
     let Cancellation { tenant, client, request_id: request, intent_digest, key, action, .. } = cancellation();
-    let reserved_id = ReserveId { tenant, request, intent_digest, client, key, action, at: NOW };
+    let reserved_id = ReserveId { tenant, request, intent_digest, client, key, action, at: NOW, expirable_since: None };
     Tombstone {
         reserved_id,
         outcome: TombstoneOutcome::Completed,

@@ -42,6 +42,7 @@ fn reserve_id(n: u8) -> Write {
         key: world::key_name(),
         action: Action::Sign,
         at: NOW,
+        expirable_since: None,
     })
 }
 

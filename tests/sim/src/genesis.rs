@@ -290,6 +290,7 @@ pub(crate) fn reserve_id(permit: &Permit<impl tally_signer::request::Operation>,
         key: intent.key.clone(),
         action: intent.action,
         at: START_OF_TIME,
+        expirable_since: None,
     };
     let received = EventBody::IntentReceived {
         envelope: verified.envelope().clone(),

@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use tally_archive::BLOCK_ENTRIES;
 use tally_backup_format::{KeyBits, RecoveryKey};
-use tally_domain::time::parse_duration;
+use tally_domain::time::{TOMBSTONE_EXPIRY_MIN_MS, parse_duration};
 
 /// The default and largest segment. It is about 9 MB for ordinary signatures, and 1 GiB for payment files.
 pub const SEGMENT_ENTRIES: u64 = 16_384;
@@ -37,6 +37,9 @@ pub struct Archive {
     /// How long archived entries also stay on the node, such as `90d`. At least `1d` in production. By default, the
     /// node drops nothing.
     pub retention: Option<Period>,
+    /// How long the node remembers the request IDs of calls that tokenize, reveal, wrap or unwrap, such as `7d`. At
+    /// least `2d`. It needs `retention` and bundle edition 4. By default, the node remembers them for ever.
+    pub tombstone_expiry: Option<Period>,
     /// If `true`, the node also drops entries that are within a velocity limit's window. For development only.
     #[serde(default)]
     pub ignore_limit_windows: bool,
@@ -145,6 +148,10 @@ impl Archive {
             mode == Mode::Development || self.retention.is_none_or(|retention| retention.ms >= RETENTION_MIN_MS),
             "[archive] `retention` must be at least \"1d\" in production mode (`m` means minutes)"
         );
+        if let Some(period) = self.tombstone_expiry {
+            ensure!(self.retention.is_some(), "[archive] `tombstone_expiry` needs a `retention`");
+            ensure!(period.ms >= TOMBSTONE_EXPIRY_MIN_MS, "[archive] `tombstone_expiry` must be at least \"2d\"");
+        }
         ensure!(
             mode == Mode::Development || !self.ignore_limit_windows,
             "[archive] `ignore_limit_windows` is for development only: remove it"
@@ -229,6 +236,8 @@ mod tests {
         for (text, expected) in [
             (format!("{FOLDER}retention = '6m'"), "`m` means minutes"),
             (format!("{FOLDER}ignore_limit_windows = true"), "development only"),
+            (format!("{FOLDER}tombstone_expiry = '2d'"), "needs a `retention`"),
+            (format!("{FOLDER}retention = '1d'\ntombstone_expiry = '47h'"), "at least \"2d\""),
             (format!("{FOLDER}retention = '0d'"), "positive number"),
             (format!("{FOLDER}retention = '7y'"), "365d"),
             (format!("{FOLDER}segment_entries = 1000"), "power of two"),

@@ -175,6 +175,7 @@ impl Archiver {
         // Copying continues, because a recipient that is added later can decrypt everything.
         let is_held = ctx.status.lock().lacks_recovery_key;
         let dropped = if is_held { Progress::Idle } else { self.remover.step(ctx).await? };
-        Ok(copied.max(checked).max(dropped))
+        let expired = if is_held { Progress::Idle } else { removal::expire_tombstones(ctx).await? };
+        Ok(copied.max(checked).max(dropped).max(expired))
     }
 }

@@ -28,6 +28,10 @@ pub const INTENT_VALIDITY_MAX_MS: u64 = 10 * 60 * 1_000;
 /// No request can be signed for longer than this once it is fully approved.
 pub const APPROVED_INTENT_VALIDITY_MAX_MS: u64 = 24 * 60 * 60 * 1_000;
 
+/// The shortest time from an intent's `not_before` until its tombstone may expire: the day for which such an intent can
+/// be valid, and a day for wrong clocks.
+pub const TOMBSTONE_EXPIRY_MIN_MS: u64 = APPROVED_INTENT_VALIDITY_MAX_MS + DAY_MS;
+
 impl UnixMillis {
     /// The beginning of a day in UTC, if the calendar has that day and it is in the years 1970 to 9999.
     pub fn of_day(year: u64, month: u64, day: u64) -> Option<Self> {

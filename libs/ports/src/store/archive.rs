@@ -12,6 +12,9 @@ pub const DROP_ENTRIES_MAX: u64 = 256;
 /// Number of requests that one write batch shrinks at most. Each changes several random pages, while votes wait.
 pub const SHRINK_REQUESTS_MAX: u32 = 64;
 
+/// Number of tombstones that one write deletes at most. Each changes one random page, while votes wait.
+pub const EXPIRE_TOMBSTONES_MAX: u32 = 128;
+
 /// One write about retention.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ArchiveWrite {
@@ -41,6 +44,16 @@ pub enum ArchiveWrite {
     /// Stores a tombstone that a peer has sent, in state sync or after a reshare. It can only forbid. It replaces
     /// neither a request's full rows nor the intent of this node's own tombstone.
     Inherit(Box<Tombstone>),
+    /// Deletes the oldest tombstones whose period has passed, at most [`EXPIRE_TOMBSTONES_MAX`], and raises the expiry
+    /// mark to cover them.
+    Expire {
+        /// The time that a majority of nodes has reached.
+        now: UnixMillis,
+        /// The period. One below [`tally_domain::time::TOMBSTONE_EXPIRY_MIN_MS`] counts as that minimum.
+        period_ms: u64,
+    },
+    /// Raises the expiry mark to that of a sync source. Has no effect if the mark is higher.
+    InheritExpiryMark(UnixMillis),
 }
 
 /// A segment of the audit log that is in the archive.
@@ -63,6 +76,10 @@ pub struct ArchiveMarks {
     pub first_stored: u64,
     /// The `archived` entry that announced the last drop.
     pub announced_by: Option<u64>,
+    /// The latest `not_before` of an intent whose tombstone has expired, here or at a sync source. It never decreases.
+    pub expiry_mark: Option<UnixMillis>,
+    /// The earliest `not_before` of the tombstones that can expire.
+    pub oldest_expirable: Option<UnixMillis>,
 }
 
 /// Selects the requests that are old enough to shrink.

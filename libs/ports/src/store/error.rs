@@ -15,6 +15,9 @@ pub enum Conflict {
     /// The request has shrunk to this tombstone.
     #[error("the request has been archived")]
     Tombstoned(Box<super::Tombstone>),
+    /// The intent is no later than the expiry mark, so its tombstone may have expired.
+    #[error("the node no longer knows whether it has carried out the request")]
+    Forgotten,
     /// The request ID was never reserved at this node.
     #[error("the request ID was never reserved")]
     NoRequest,

@@ -3,7 +3,7 @@
 
 use crate::store::tokens::{TokenConflict, VaultConflict};
 use crate::store::{Conflict, StoreError};
-use tally_domain::{Reason, Refusal};
+use tally_domain::{ExactReason, Reason, Refusal};
 
 impl From<StoreError> for Refusal {
     fn from(error: StoreError) -> Self {
@@ -21,6 +21,8 @@ impl From<Conflict> for Refusal {
         match conflict {
             Conflict::RequestDigest => Reason::RequestIdConflict.into(),
             Conflict::Tombstoned(tombstone) => tombstone.refusal(),
+            // Marked like a tombstone's answer, so that it is not logged as a denial.
+            Conflict::Forgotten => Self::from(ExactReason::REQUEST_FORGOTTEN).with("archived", "true"),
             Conflict::KeyExists => Reason::KeyExists.into(),
             Conflict::Retired => Reason::KeyRetired.into(),
             Conflict::NotRetired => Reason::KeyNotRetired.into(),

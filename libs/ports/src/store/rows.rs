@@ -5,7 +5,7 @@
 
 use tally_domain::digest::Digest;
 use tally_domain::ids::{Attempt, ClientId, Epoch, KeyName, NodeName, RequestId, Tenant};
-use tally_domain::intent::Action;
+use tally_domain::intent::{Action, ActionKind};
 use tally_domain::key::KeyState;
 use tally_domain::reason::Reason;
 use tally_domain::time::UnixMillis;
@@ -45,6 +45,17 @@ pub struct ReserveId {
     pub action: Action,
     /// When it was first seen here.
     pub at: UnixMillis,
+    /// As [`tally_domain::Intent::expirable_since`], if the node reserved the ID for an intent that it had verified.
+    /// When the request shrinks, the value moves from here to an [`ExpiryRow`](super::ExpiryRow).
+    pub expirable_since: Option<UnixMillis>,
+}
+
+impl ReserveId {
+    /// Whether no tombstone in the request's category can expire. Only such a record can stand in for a peer's report
+    /// of the same ID.
+    pub fn is_kept_for_ever(&self) -> bool {
+        !ActionKind::of_category(self.action).tombstone_can_expire()
+    }
 }
 
 /// A request as one node knows it.

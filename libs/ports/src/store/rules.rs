@@ -11,6 +11,7 @@ mod attempts;
 mod bundles;
 mod counters;
 mod epochs;
+mod expiry;
 mod freezes;
 mod keys;
 mod requests;
@@ -19,6 +20,7 @@ mod tables;
 pub mod vault;
 
 pub use archive::{UNFINISHED_KEPT_MS, tombstone_for};
+pub use expiry::ExpiryEdit;
 pub use state_sync::merge_synced_reservation;
 pub use tables::*;
 
@@ -55,6 +57,8 @@ pub enum Edit<'a> {
     PutTombstone(Box<Tombstone>),
     /// Delete a request with its attempts, verdicts, cancellation and ended wait for approval.
     DeleteRequest(RequestRef<'a>),
+    /// Change the rows about the expiry of tombstones.
+    Expiry(ExpiryEdit<'a>),
     /// Store the new count of a peer's interrupted checks.
     CountInterrupted(InterruptedCheck),
     /// Delete all counts of a key's interrupted checks.

@@ -1,7 +1,7 @@
-//! A tombstone is what a node keeps of an old request: enough to refuse its ID for ever, and to find it in the archive.
+//! A tombstone is what a node keeps of an old request: enough to refuse its ID, and to find it in the archive.
 
 use super::{Conflict, ReserveId};
-use tally_domain::{Digest, Reason, Refusal};
+use tally_domain::{Digest, Reason, Refusal, RequestId, Tenant, UnixMillis};
 
 /// The remains of a request. The store refuses every further write for its ID.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -16,6 +16,17 @@ pub struct Tombstone {
     pub first_entry: Option<u64>,
     /// The position of the result in this node's log, if the request's row recorded one.
     pub result_entry: Option<u64>,
+}
+
+/// Names a tombstone that can expire. A tombstone without such a row stays for ever.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ExpiryRow {
+    /// The start of its intent's validity.
+    pub not_before: UnixMillis,
+    /// The request ID.
+    pub request: RequestId,
+    /// The tenant of the request.
+    pub tenant: Tenant,
 }
 
 /// How a request ended, as far as one node knows.

@@ -22,6 +22,7 @@ const TABLES_WITHOUT_SECRETS: &[&str] = &[
     "compaction",
     "content",
     "cosigned_checkpoint",
+    "expiry_mark",
     "freeze",
     "incarnation",
     "interrupted_check",
@@ -39,6 +40,8 @@ const TABLES_WITHOUT_SECRETS: &[&str] = &[
     "time_stamp",
     "token_bucket",
     "token_import",
+    "tombstone",
+    "tombstone_expiry",
     "waiting",
     "witness_alarm",
 ];

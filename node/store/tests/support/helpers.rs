@@ -87,6 +87,7 @@ pub fn id_reservation(n: u64, digest: &[u8]) -> ReserveId {
         key: key("hot"),
         action: Action::Sign,
         at: UnixMillis(1_000 + n),
+        expirable_since: None,
     }
 }
 

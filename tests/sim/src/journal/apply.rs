@@ -50,6 +50,7 @@ impl Rows {
                     self.retention.tombstones.insert(key, *tombstone);
                 }
                 Edit::DeleteRequest(request) => self.delete_request(&request_key(request)),
+                Edit::Expiry(edit) => self.retention.apply_expiry(edit),
                 Edit::SetRefusal { request, reason, at } => {
                     let state = reason.map_or(RequestState::Received, |code| RequestState::Refused(code.into()));
                     self.set_state(&request_key(request), state, at);

@@ -4,13 +4,13 @@
 use super::RequestKey;
 use super::port::JournalStore;
 use super::rows::Rows;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::Attempt;
 use tally_domain::key::KeyState;
-use tally_ports::store::rules::{Read, RequestRef, StoredAttempt, Tables as _};
+use tally_ports::store::rules::{ExpiryEdit, Read, RequestRef, StoredAttempt, Tables as _};
 use tally_ports::store::{
-    ArchiveMarks, ArchiveStore, ArchiveWrite, AttemptState, RequestRow, RequestState, SegmentRow, ShrinkCandidate,
-    Tombstone, TombstoneOutcome,
+    ArchiveMarks, ArchiveStore, ArchiveWrite, AttemptState, ExpiryRow, RequestRow, RequestState, SegmentRow,
+    ShrinkCandidate, Tombstone, TombstoneOutcome,
 };
 
 /// The rows of retention.
@@ -20,12 +20,27 @@ pub(super) struct Retention {
     pub marks: ArchiveMarks,
     pub segments: Vec<SegmentRow>,
     pub tombstones: BTreeMap<RequestKey, Tombstone>,
+    pub expirable: BTreeSet<ExpiryRow>,
     /// Where the log has each request's intent.
     pub first_entries: BTreeMap<RequestKey, u64>,
     /// The rows that shrinking has deleted. Only the invariant checks read them, because a signature still exists
     /// after its signers have forgotten it.
     pub deleted_requests: BTreeMap<RequestKey, RequestRow>,
     pub deleted_attempts: BTreeMap<(RequestKey, Attempt), StoredAttempt>,
+}
+
+impl Retention {
+    pub fn apply_expiry(&mut self, edit: ExpiryEdit<'_>) {
+        match edit {
+            // The request's own row has it.
+            ExpiryEdit::PutRequestTime(..) => {}
+            ExpiryEdit::PutRow(row) => _ = self.expirable.insert(row),
+            ExpiryEdit::DeleteRow(row) => _ = self.expirable.remove(&row),
+            ExpiryEdit::DeleteTombstone(row) => _ = self.tombstones.remove(&(row.tenant, row.request)),
+            ExpiryEdit::PutMark(mark) => self.marks.expiry_mark = Some(mark),
+        }
+        self.marks.oldest_expirable = self.expirable.first().map(|row| row.not_before);
+    }
 }
 
 impl Rows {
@@ -44,7 +59,10 @@ impl Rows {
                 self.old_checkpoints.retain(|_, old| old.size >= before);
             }
             // The rules turn these into other edits.
-            ArchiveWrite::Shrink { .. } | ArchiveWrite::Inherit(_) => {}
+            ArchiveWrite::Shrink { .. }
+            | ArchiveWrite::Inherit(_)
+            | ArchiveWrite::Expire { .. }
+            | ArchiveWrite::InheritExpiryMark(_) => {}
         }
     }
 

@@ -11,7 +11,7 @@ use tally_domain::reservation::BucketLedger;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::{
     ApproverName, Attempt, BucketId, Digest, Epoch, FreezeName, Incarnation, KekNumber, KekState, KeyName, NodeName,
-    Tenant,
+    Tenant, UnixMillis,
 };
 use tally_ports::hsm::KekId;
 use tally_ports::store::rules::{
@@ -19,9 +19,9 @@ use tally_ports::store::rules::{
 };
 use tally_ports::store::{
     ApprovalRow, ArchiveMarks, AttemptId, AttemptRow, BanRow, BundleRow, CancellationRow, CheckpointRow, EpochRow,
-    FreezeState, HsmKeyRow, InterruptedCheck, KekVersionRow, KeyRow, NamedBucket, PeerHead, PendingApprovalRow,
-    PendingCheck, RequestRow, RequestState, RetirementRow, RoundRow, SegmentRow, ShrinkCandidate, StateSyncRow,
-    SyncSourceRow, SyncedKeyName, Tombstone, UnfreezeRow, VetoRow,
+    ExpiryRow, FreezeState, HsmKeyRow, InterruptedCheck, KekVersionRow, KeyRow, NamedBucket, PeerHead,
+    PendingApprovalRow, PendingCheck, RequestRow, RequestState, RetirementRow, RoundRow, SegmentRow, ShrinkCandidate,
+    StateSyncRow, SyncSourceRow, SyncedKeyName, Tombstone, UnfreezeRow, VetoRow,
 };
 
 /// SQLite's tables as maps, except those that store cards.
@@ -160,6 +160,15 @@ impl Tables for Rows {
 
     fn shrink_candidate(&self, request: RequestRef<'_>) -> Read<Option<ShrinkCandidate>> {
         Ok(self.candidate(&request_key(request)))
+    }
+
+    fn expiry_mark(&self) -> Read<Option<UnixMillis>> {
+        Ok(self.retention.marks.expiry_mark)
+    }
+
+    fn expirable(&self, until: UnixMillis, limit: u32) -> Read<Vec<ExpiryRow>> {
+        let due = self.retention.expirable.iter().take_while(|row| row.not_before <= until);
+        Ok(due.take(limit as usize).cloned().collect())
     }
 
     fn archive_key(&self) -> Read<Option<Vec<u8>>> {

@@ -163,6 +163,7 @@ impl MetricsPage {
         set(&names::ARCHIVE_BEHIND, u64_value(behind));
         set(&names::LOG_STORED, u64_value(measured.log_size.saturating_sub(archive.marks.first_stored)));
         metrics.raise_to(&names::ARCHIVE_REWRITES, &[], archive.rewritten);
+        set(&names::EXPIRY_MARK, archive.marks.expiry_mark.map_or(0.0, |mark| seconds(mark.0)));
         set(&names::PENDING_APPROVAL, usize_value(measured.pending_approvals));
         if let Some(space) = measured.space {
             set(&names::DISK_FREE, u64_value(space.free_bytes));

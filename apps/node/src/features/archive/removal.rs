@@ -1,10 +1,11 @@
-//! Drops segments whose retention has ended, and shrinks their requests to tombstones.
+//! Drops segments whose retention has ended, shrinks their requests to tombstones, and lets tombstones expire.
 
 use super::retention::{general_holds, holds, written_by};
 use super::status::Held;
 use super::{ArchiveContext, Progress, copy, setup};
 use crate::blocking;
 use crate::clock::now;
+use crate::config::archive::SEGMENT_ENTRIES;
 use crate::features::log::checkpoint;
 use crate::state::disk::commit;
 use anyhow::ensure;
@@ -12,8 +13,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tally_audit::event::EventBody;
 use tally_audit::merkle;
-use tally_domain::Refusal;
-use tally_ports::store::{ArchiveWrite, Cutoff, DROP_ENTRIES_MAX, SegmentRow, ShrinkPass, WriteBatch};
+use tally_domain::{Edition, Refusal};
+use tally_ports::store::{
+    ArchiveWrite, Cutoff, DROP_ENTRIES_MAX, EXPIRE_TOMBSTONES_MAX, SegmentRow, ShrinkPass, WriteBatch,
+};
 
 /// How often to look for requests that were still open when their entries were dropped. They wait for days.
 const LATE_SHRINK_INTERVAL: Duration = Duration::from_secs(60 * 60);
@@ -110,6 +113,23 @@ impl Remover {
             }
         }
     }
+}
+
+/// Deletes the tombstones whose period has passed by the clocks of a majority. One call can delete more than the drop
+/// of a segment adds.
+pub(super) async fn expire_tombstones(ctx: &ArchiveContext) -> anyhow::Result<Progress> {
+    let period = ctx.settings()?.tombstone_expiry.filter(|_| ctx.bundle().edition() >= Edition::Four);
+    let Some((period, now)) = period.zip(ctx.peers.agreed_time()) else { return Ok(Progress::Idle) };
+    let mut pace = Pace::default();
+    for _ in 0..SEGMENT_ENTRIES / u64::from(EXPIRE_TOMBSTONES_MAX) {
+        let is_due = ctx.marks()?.oldest_expirable.is_some_and(|oldest| oldest.plus(period.ms) <= now);
+        if !is_due || !general_holds(ctx)?.is_empty() {
+            return Ok(Progress::Idle);
+        }
+        let steps = 0..pace.steps(ctx.store.log_size()?);
+        ctx.commit(steps.map(|_| ArchiveWrite::Expire { now, period_ms: period.ms }).collect()).await?;
+    }
+    Ok(Progress::Busy)
 }
 
 /// Checks that the archive has the entries that this node signed, and that every recipient could decrypt them.

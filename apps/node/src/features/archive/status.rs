@@ -127,6 +127,10 @@ fn configured_retention_ms(ctx: &ArchiveContext) -> Option<u64> {
     Some(ctx.config.archive.as_ref()?.retention?.ms)
 }
 
+fn tombstone_expiry_ms(ctx: &ArchiveContext) -> Option<u64> {
+    Some(ctx.config.archive.as_ref()?.tombstone_expiry?.ms)
+}
+
 /// The health findings. They name files and sinks, so only auditors may see them.
 pub fn findings(ctx: &ArchiveContext) -> Vec<Finding> {
     let name = ctx.name();
@@ -137,6 +141,11 @@ pub fn findings(ctx: &ArchiveContext) -> Vec<Finding> {
         let message = format!("{name} keeps audit log entries beyond their retention, because {hold}");
         Finding::warning(FindingKind::Retention, hold.kind(), message, format!("follow {RUNBOOK}"))
     }));
+    if tombstone_expiry_ms(ctx).is_some() && ctx.bundle().edition() < Edition::Four {
+        let message = format!("{name} keeps all tombstones, because `tombstone_expiry` needs bundle edition 4");
+        let remedy = "upgrade all nodes, and raise `edition` in bundle.toml".to_owned();
+        found.push(Finding::warning(FindingKind::Retention, "tombstone_expiry", message, remedy));
+    }
     found.extend(deferred_checks(name, &ctx.fences));
     found
 }
@@ -176,6 +185,9 @@ pub fn report(ctx: &ArchiveContext, proposed_ms: Option<u64>) -> Result<v1::GetA
         archived_entries: status.copied(),
         dropped_entries: status.marks.first_stored,
         retention_ms: configured_retention_ms(ctx),
+        tombstone_expiry_ms: tombstone_expiry_ms(ctx),
+        expiry_mark_ms: status.marks.expiry_mark.map(|time| time.0),
+        oldest_expirable_ms: status.marks.oldest_expirable.map(|time| time.0),
         faults: status.faults(ctx.name(), Instant::now()).iter().map(ToString::to_string).collect(),
         ..Default::default()
     };

@@ -220,8 +220,14 @@ fn write_for(
     if ctx.store.inherited_request((tenant, &request))?.is_some() {
         return Ok(None);
     }
-    match ctx.store.request(tenant, &request)?.map(|row| row.state) {
-        None if ctx.store.tombstone((tenant, &request))?.is_some() => return Ok(None),
+    let (own, state) = match ctx.store.request(tenant, &request)? {
+        Some(row) => (Some(row.reserved_id), Some(row.state)),
+        None => (ctx.store.tombstone((tenant, &request))?.map(|tombstone| tombstone.reserved_id), None),
+    };
+    match state {
+        // The report keeps the tombstone of a card or wrap call with the same ID from expiring.
+        _ if own.as_ref().is_some_and(|own| !own.is_kept_for_ever()) => {}
+        None if own.is_some() => return Ok(None),
         None if !is_synced => {
             return Ok(Some(Write::ReserveId(
                 reserve_id_from_proto(id, former_record).ok_or(Reason::ProtocolViolation)?,
@@ -247,5 +253,6 @@ fn reserve_id_from_proto(id: &v1::TakenId, key: &KeyRecord) -> Option<ReserveId>
         key: key.name.clone(),
         action: Action::Sign,
         at: now(),
+        expirable_since: None,
     })
 }

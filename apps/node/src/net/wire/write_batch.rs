@@ -78,6 +78,8 @@ struct Reserve {
     client: String,
     #[prost(uint32, tag = "3")]
     action: u32,
+    #[prost(uint64, optional, tag = "4")]
+    expirable_since: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -162,10 +164,15 @@ impl PreparedBatch {
 fn write_to_proto(write: &Write) -> Option<EncodedWrite> {
     let no_time = &UnixMillis(0);
     let (at, name, kind) = match write {
-        Write::ReserveId(ReserveId { intent_digest, client, key, action, at, .. }) => {
+        Write::ReserveId(ReserveId { intent_digest, client, key, action, at, expirable_since, .. }) => {
             let intent_digest = intent_digest.0.to_vec();
             let client = client.to_string();
-            (at, key.as_str(), Kind::Reserve(Reserve { intent_digest, client, action: action.number() }))
+            let expirable_since = expirable_since.map(|time| time.0);
+            (
+                at,
+                key.as_str(),
+                Kind::Reserve(Reserve { intent_digest, client, action: action.number(), expirable_since }),
+            )
         }
         Write::Complete { result, at, .. } => (at, "", Kind::Complete(result.clone())),
         Write::Freeze(FreezeWrite::NotFrozen { key }) => (no_time, key.as_str(), Kind::Unfrozen(())),
@@ -195,7 +202,7 @@ fn write_from_proto(
     let key = || KeyName::parse(name).ok();
     let domain = |tenant| Some(TokenDomain { tenant, name: DomainName::parse(name).ok()? });
     Some(match kind.as_ref()? {
-        Kind::Reserve(Reserve { intent_digest, client, action }) => Write::ReserveId(ReserveId {
+        Kind::Reserve(Reserve { intent_digest, client, action, expirable_since }) => Write::ReserveId(ReserveId {
             tenant,
             request,
             intent_digest: Digest::from_slice(intent_digest)?,
@@ -203,6 +210,7 @@ fn write_from_proto(
             key: key()?,
             action: Action::from_number(*action)?,
             at,
+            expirable_since: expirable_since.map(UnixMillis),
         }),
         Kind::Complete(result) => Write::Complete { tenant, request, result: result.clone(), at },
         Kind::Unfrozen(()) => Write::Freeze(FreezeWrite::NotFrozen { key: key()? }),

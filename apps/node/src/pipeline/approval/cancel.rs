@@ -310,6 +310,7 @@ fn write_batch(ctx: &Pipeline, envelope: &Envelope, cancellation: &Cancellation)
         key: cancellation.key.clone(),
         action: cancellation.action,
         at,
+        expirable_since: None,
     };
     let row = CancellationRow { tenant, request, envelope: envelope.encode_to_vec(), at };
     WriteBatch {

@@ -326,6 +326,7 @@ pub fn reserve_id(verified: &VerifiedIntent) -> Write {
         key: intent.key.clone(),
         action: intent.action,
         at: now(),
+        expirable_since: intent.expirable_since(),
     })
 }
 

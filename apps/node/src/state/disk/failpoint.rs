@@ -74,6 +74,7 @@ impl Failpoint {
             Write::Archive(ArchiveWrite::Mark(_)) => Some("archive-mark"),
             Write::Archive(ArchiveWrite::Shrink { .. }) => Some("archive-shrink"),
             Write::Archive(ArchiveWrite::Drop { .. }) => Some("archive-drop"),
+            Write::Archive(ArchiveWrite::Expire { .. }) => Some("archive-expire"),
             _ => None,
         });
         // A signer's batch has a vote and reservations. A node outside the signer set writes only reservations.

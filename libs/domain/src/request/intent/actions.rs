@@ -180,6 +180,12 @@ impl ActionKind {
         matches!(self.pending(), Pending::Administration | Pending::ChangeAtHome)
     }
 
+    /// Whether a node may forget the request's ID. A second such call neither moves money nor overwrites data.
+    pub fn tombstone_can_expire(self) -> bool {
+        self.effect() == Effect::Wraps
+            || matches!(self, Self::Tokenize | Self::TokenizeMany | Self::Reveal | Self::RevealMany)
+    }
+
     /// Whether the action can be pending approval, and its client can cancel it, under the newest bundle edition.
     pub fn is_cancellable(self) -> bool {
         self.pending() != Pending::Never

@@ -6,6 +6,7 @@
 //! This module is that encoding, which can carry any name. [`ActionKind`] lists the actions that exist.
 
 use super::{Action, ActionKind, ContentKind, Intent, decode_canonical};
+use crate::base::time::UnixMillis;
 use crate::request::reason::Refusal;
 use prost::Message as _;
 use tally_formats::ExactContent;
@@ -71,6 +72,13 @@ impl Intent {
     /// [`Intent::action`]. Nodes decide on [`Intent::action_kind`] instead.
     pub fn exact_action(&self) -> String {
         self.exact().map_or_else(|| self.action.as_str().into(), |exact| exact.action)
+    }
+
+    /// `not_before`, if the request's tombstone can expire. That of an exact action never can, whatever its category,
+    /// and whether or not this version knows it.
+    pub fn expirable_since(&self) -> Option<UnixMillis> {
+        let is_plain = self.kind != ExactAction::KIND;
+        (is_plain && ActionKind::of_category(self.action).tombstone_can_expire()).then_some(self.not_before)
     }
 
     /// The content that was given to [`ExactAction::encode`].

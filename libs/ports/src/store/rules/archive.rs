@@ -1,12 +1,14 @@
-//! Only archived entries leave the log, only finished requests shrink, and a tombstone closes its request ID for ever.
+//! Only archived entries leave the log, only finished requests shrink, and a tombstone closes its request ID.
 //!
 //! These functions validate a write against the stored rows, inside the transaction of its write batch. They return the
 //! edits to apply, or a `Conflict` that rolls the whole batch back.
 
-use super::{Edit, Edits, Read, RequestRef, Tables, require, state_sync, store_as_given, unchanged};
+use super::{
+    Edit, Edits, ExpiryEdit, Read, RequestRef, Tables, expiry, require, state_sync, store_as_given, unchanged,
+};
 use crate::store::{
-    ApprovalWrite, ArchiveWrite, Conflict, Cutoff, DROP_ENTRIES_MAX, ShrinkCandidate, StateSyncWrite, Tombstone,
-    TombstoneOutcome, Write,
+    ApprovalWrite, ArchiveWrite, Conflict, Cutoff, DROP_ENTRIES_MAX, ExpiryRow, ReserveId, ShrinkCandidate,
+    StateSyncWrite, Tombstone, TombstoneOutcome, Write,
 };
 use tally_domain::inherited::InheritedRequest;
 use tally_domain::intent::Effect;
@@ -71,6 +73,8 @@ pub fn edits<'a>(tables: &dyn Tables, write: &'a ArchiveWrite) -> Edits<'a> {
         }
         ArchiveWrite::Shrink { tenant, request, cutoff } => shrink(tables, (tenant, request), *cutoff),
         ArchiveWrite::Inherit(reported) => inherit(tables, reported),
+        ArchiveWrite::Expire { now, period_ms } => expiry::expire(tables, *now, *period_ms),
+        ArchiveWrite::InheritExpiryMark(mark) => expiry::raise_mark(tables, *mark),
     }
 }
 
@@ -78,8 +82,9 @@ pub fn edits<'a>(tables: &dyn Tables, write: &'a ArchiveWrite) -> Edits<'a> {
 pub fn tombstone_for(row: &ShrinkCandidate, cutoff: Cutoff) -> Option<Tombstone> {
     let is_archived = row.first_entry.max(row.result_entry).unwrap_or(0) < cutoff.before_entry;
     // A released partial signature without a result is in doubt: a peer may still need it to complete the signature.
-    // A reveal or a forward only stores its limit's certificate there, and cannot take effect without a result.
-    let is_in_doubt = row.released && row.reserved_id.action != Action::Reveal;
+    // A card or wrap call only stores its limit's certificate there, and cannot take effect without a result.
+    let is_card_or_wrap = row.reserved_id.action == Action::Reveal || row.reserved_id.expirable_since.is_some();
+    let is_in_doubt = row.released && !is_card_or_wrap;
     let is_dead = !is_in_doubt && row.updated_at.plus(UNFINISHED_KEPT_MS) < cutoff.now;
     let is_finished = match row.outcome {
         TombstoneOutcome::Completed => is_routine(row.reserved_id.action),
@@ -112,7 +117,11 @@ fn shrink<'a>(tables: &dyn Tables, request: RequestRef<'a>, cutoff: Cutoff) -> E
     {
         tombstone.outcome = TombstoneOutcome::Unknown;
     }
-    Ok(vec![Edit::PutTombstone(Box::new(tombstone)), Edit::DeleteRequest(request)])
+    let id = &mut tombstone.reserved_id;
+    let expiry = id.expirable_since.take().map(|not_before| {
+        Edit::Expiry(ExpiryEdit::PutRow(ExpiryRow { not_before, request: id.request, tenant: id.tenant.clone() }))
+    });
+    Ok([Edit::PutTombstone(Box::new(tombstone)), Edit::DeleteRequest(request)].into_iter().chain(expiry).collect())
 }
 
 /// A peer's refusal says nothing about other nodes, so a copy is either completed or of unknown outcome.
@@ -120,24 +129,31 @@ fn inherit(tables: &dyn Tables, reported: &Tombstone) -> Edits<'static> {
     let id = &reported.reserved_id;
     let request = (&id.tenant, &id.request);
     let completed = reported.outcome == TombstoneOutcome::Completed;
+    let record_report = || {
+        let bound = InheritedRequest::new(id.tenant.clone(), id.request, id.intent_digest);
+        state_sync::edits(tables, &StateSyncWrite::Request(InheritedRequest { completed, ..bound }))
+    };
     if let Some(own) = tables.shrink_candidate(request)? {
         // A result already binds the ID, and one peer's word must not end a request that approvers are reading.
-        if own.outcome == TombstoneOutcome::Completed || own.pending {
+        if (own.outcome == TombstoneOutcome::Completed || own.pending) && own.reserved_id.is_kept_for_ever() {
             return unchanged();
         }
-        let bound = InheritedRequest::new(id.tenant.clone(), id.request, id.intent_digest);
-        return state_sync::edits(tables, &StateSyncWrite::Request(InheritedRequest { completed, ..bound }));
+        return record_report();
     }
-    let tombstone = match tables.tombstone(request)? {
-        Some(stored) if !completed || stored.outcome == TombstoneOutcome::Completed => return unchanged(),
+    let stored = tables.tombstone(request)?;
+    let may_expire = stored.as_ref().is_some_and(|own| !own.inherited && !own.reserved_id.is_kept_for_ever());
+    let mut edits = if may_expire { record_report()? } else { Vec::new() };
+    let tombstone = match stored {
+        Some(stored) if !completed || stored.outcome == TombstoneOutcome::Completed => return Ok(edits),
         Some(own) if !own.inherited => Tombstone { outcome: TombstoneOutcome::Unknown, ..own },
         Some(_) | None => Tombstone {
-            reserved_id: id.clone(),
+            reserved_id: ReserveId { expirable_since: None, ..id.clone() },
             outcome: if completed { TombstoneOutcome::Completed } else { TombstoneOutcome::Unknown },
             inherited: true,
             first_entry: None,
             result_entry: None,
         },
     };
-    Ok(vec![Edit::PutTombstone(Box::new(tombstone))])
+    edits.push(Edit::PutTombstone(Box::new(tombstone)));
+    Ok(edits)
 }

@@ -3,13 +3,13 @@
 //! These functions validate a write against the stored rows, inside the transaction of its write batch. They return the
 //! edits to apply, or a `Conflict` that rolls the whole batch back.
 
-use super::{Edit, Edits, Read, RequestRef, Tables, require, store_as_given, unchanged};
+use super::{Edit, Edits, Read, RequestRef, Tables, expiry, require, store_as_given, unchanged};
 use crate::store::{Conflict, RequestState, ReserveId};
 use tally_domain::time::UnixMillis;
 
 pub fn reserve<'a>(tables: &dyn Tables, id: &'a ReserveId) -> Edits<'a> {
     let request = (&id.tenant, &id.request);
-    let Some(stored) = tables.request(request)? else { return store_as_given() };
+    let Some(stored) = tables.request(request)? else { return expiry::bind(tables, id, Edit::Store) };
     if stored.reserved_id.intent_digest == id.intent_digest {
         return set_refusal(tables, request, &stored.state, None, id.at);
     }
@@ -23,7 +23,7 @@ pub fn reserve<'a>(tables: &dyn Tables, id: &'a ReserveId) -> Edits<'a> {
             || previous_activity.has_verdict),
         Conflict::RequestDigest,
     )?;
-    Ok(vec![Edit::ReplaceIntent(id)])
+    expiry::bind(tables, id, Edit::ReplaceIntent(id))
 }
 
 /// Frees a request ID if no action has been taken for it.

@@ -6,14 +6,16 @@
 use super::RequestRef;
 use crate::hsm::KekId;
 use crate::store::{
-    ApprovalRow, ArchiveMarks, AttemptId, AttemptRow, Conflict, EpochRow, HsmKeyRow, InterruptedCheck, KeyRow,
-    PeerHead, RequestRow, SegmentRow, ShrinkCandidate, StateSyncRow, StoreError, SyncSourceRow, SyncedKeyName,
+    ApprovalRow, ArchiveMarks, AttemptId, AttemptRow, Conflict, EpochRow, ExpiryRow, HsmKeyRow, InterruptedCheck,
+    KeyRow, PeerHead, RequestRow, SegmentRow, ShrinkCandidate, StateSyncRow, StoreError, SyncSourceRow, SyncedKeyName,
     Tombstone,
 };
 use tally_domain::activation::BundleName;
 use tally_domain::inherited::InheritedRequest;
 use tally_domain::key::end::RetirementState;
-use tally_domain::{ApproverName, Digest, FreezeName, Incarnation, KekNumber, KekState, KeyName, NodeName, Scope};
+use tally_domain::{
+    ApproverName, Digest, FreezeName, Incarnation, KekNumber, KekState, KeyName, NodeName, Scope, UnixMillis,
+};
 
 /// The outcome of a read, which fails if the engine does or a row is corrupt.
 pub type Read<T> = Result<T, StoreError>;
@@ -40,6 +42,10 @@ pub trait Tables {
     fn tombstone(&self, request: RequestRef<'_>) -> Read<Option<Tombstone>>;
     /// The facts that decide whether a request may shrink.
     fn shrink_candidate(&self, request: RequestRef<'_>) -> Read<Option<ShrinkCandidate>>;
+    /// As [`ArchiveMarks::expiry_mark`].
+    fn expiry_mark(&self) -> Read<Option<UnixMillis>>;
+    /// Up to `limit` tombstones that can expire and whose `not_before` is at most `until`, oldest first.
+    fn expirable(&self, until: UnixMillis, limit: u32) -> Read<Vec<ExpiryRow>>;
     /// The encrypted archive key.
     fn archive_key(&self) -> Read<Option<Vec<u8>>>;
     /// How much of the log is archived and dropped.

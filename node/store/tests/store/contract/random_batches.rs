@@ -149,7 +149,16 @@ impl WriteGenerator {
                 let intent_digest = self.digest();
                 let key = key(self.pick(KEYS));
                 let action = Action::Sign;
-                Write::ReserveId(ReserveId { tenant, request, intent_digest, client, key, action, at })
+                Write::ReserveId(ReserveId {
+                    tenant,
+                    request,
+                    intent_digest,
+                    client,
+                    key,
+                    action,
+                    at,
+                    expirable_since: None,
+                })
             }
             8..13 => {
                 let reason = self.pick(["VALIDITY_TOO_LONG", "VALIDITY_TOO_LONG", "POLICY_DENIED"]).into();

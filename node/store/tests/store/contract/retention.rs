@@ -76,7 +76,10 @@ fn only_marked_entries_are_dropped_and_the_log_keeps_its_size() {
         assert_conflicts(s, drop_before(513, 599), Conflict::Backwards);
 
         let s = engine.restart();
-        assert_eq!(s.archive_marks(), Ok(ArchiveMarks { archived: 512, first_stored: 300, announced_by: Some(599) }));
+        assert_eq!(
+            s.archive_marks(),
+            Ok(ArchiveMarks { archived: 512, first_stored: 300, announced_by: Some(599), ..ArchiveMarks::default() })
+        );
         let segments = [255, 256, 512].map(|entry| s.segment_containing(entry).unwrap().map(|row| row.entries));
         assert_eq!(segments, [Some(0..256), Some(256..512), None]);
         assert_eq!(s.log_entries(299, 5), Err(StoreError::Dropped { first_stored: 300 }));
