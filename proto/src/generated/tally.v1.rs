@@ -724,9 +724,15 @@ pub struct ApprovalBody {
 }
 /// Generated client implementations.
 pub mod approval_service_client {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
-    use tonic::codegen::http::Uri;
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Lists the requests that are pending approval, and accepts approvals and rejections. The caller's identity only
     /// determines which tenant's requests are visible. An approval gets its authority from the approver's signature.
     #[derive(Debug, Clone)]
@@ -759,16 +765,22 @@ pub mod approval_service_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> ApprovalServiceClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> ApprovalServiceClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             ApprovalServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -807,30 +819,50 @@ pub mod approval_service_client {
         pub async fn list_pending(
             &mut self,
             request: impl tonic::IntoRequest<super::ListPendingRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListPendingResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ListPendingResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.ApprovalService/ListPending");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.ApprovalService/ListPending",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.ApprovalService", "ListPending"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.ApprovalService", "ListPending"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns one pending request as this node decodes it, with the summary that an approver reviews and signs.
         pub async fn get_summary(
             &mut self,
             request: impl tonic::IntoRequest<super::GetSummaryRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetSummaryResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::GetSummaryResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.ApprovalService/GetSummary");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.ApprovalService/GetSummary",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.ApprovalService", "GetSummary"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.ApprovalService", "GetSummary"));
             self.inner.unary(req, path, codec).await
         }
         /// Submits a signed approval or rejection. The node verifies it, stores it and sends it to the other nodes. Once a
@@ -838,22 +870,38 @@ pub mod approval_service_client {
         pub async fn submit_approval(
             &mut self,
             request: impl tonic::IntoRequest<super::SubmitApprovalRequest>,
-        ) -> std::result::Result<tonic::Response<super::SubmitApprovalResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::SubmitApprovalResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.ApprovalService/SubmitApproval");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.ApprovalService/SubmitApproval",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.ApprovalService", "SubmitApproval"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.ApprovalService", "SubmitApproval"));
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod approval_service_server {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ApprovalServiceServer.
     #[async_trait]
@@ -862,18 +910,27 @@ pub mod approval_service_server {
         async fn list_pending(
             &self,
             request: tonic::Request<super::ListPendingRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListPendingResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListPendingResponse>,
+            tonic::Status,
+        >;
         /// Returns one pending request as this node decodes it, with the summary that an approver reviews and signs.
         async fn get_summary(
             &self,
             request: tonic::Request<super::GetSummaryRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetSummaryResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::GetSummaryResponse>,
+            tonic::Status,
+        >;
         /// Submits a signed approval or rejection. The node verifies it, stores it and sends it to the other nodes. Once a
         /// request has enough approvals, the nodes sign it without another call from its client.
         async fn submit_approval(
             &self,
             request: tonic::Request<super::SubmitApprovalRequest>,
-        ) -> std::result::Result<tonic::Response<super::SubmitApprovalResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::SubmitApprovalResponse>,
+            tonic::Status,
+        >;
     }
     /// Lists the requests that are pending approval, and accepts approvals and rejections. The caller's identity only
     /// determines which tenant's requests are visible. An approval gets its authority from the approver's signature.
@@ -898,7 +955,10 @@ pub mod approval_service_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -942,7 +1002,10 @@ pub mod approval_service_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -950,12 +1013,23 @@ pub mod approval_service_server {
                 "/tally.v1.ApprovalService/ListPending" => {
                     #[allow(non_camel_case_types)]
                     struct ListPendingSvc<T: ApprovalService>(pub Arc<T>);
-                    impl<T: ApprovalService> tonic::server::UnaryService<super::ListPendingRequest> for ListPendingSvc<T> {
+                    impl<
+                        T: ApprovalService,
+                    > tonic::server::UnaryService<super::ListPendingRequest>
+                    for ListPendingSvc<T> {
                         type Response = super::ListPendingResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ListPendingRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListPendingRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as ApprovalService>::list_pending(&inner, request).await };
+                            let fut = async move {
+                                <T as ApprovalService>::list_pending(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -968,8 +1042,14 @@ pub mod approval_service_server {
                         let method = ListPendingSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -978,12 +1058,23 @@ pub mod approval_service_server {
                 "/tally.v1.ApprovalService/GetSummary" => {
                     #[allow(non_camel_case_types)]
                     struct GetSummarySvc<T: ApprovalService>(pub Arc<T>);
-                    impl<T: ApprovalService> tonic::server::UnaryService<super::GetSummaryRequest> for GetSummarySvc<T> {
+                    impl<
+                        T: ApprovalService,
+                    > tonic::server::UnaryService<super::GetSummaryRequest>
+                    for GetSummarySvc<T> {
                         type Response = super::GetSummaryResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::GetSummaryRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetSummaryRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as ApprovalService>::get_summary(&inner, request).await };
+                            let fut = async move {
+                                <T as ApprovalService>::get_summary(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -996,8 +1087,14 @@ pub mod approval_service_server {
                         let method = GetSummarySvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -1006,12 +1103,24 @@ pub mod approval_service_server {
                 "/tally.v1.ApprovalService/SubmitApproval" => {
                     #[allow(non_camel_case_types)]
                     struct SubmitApprovalSvc<T: ApprovalService>(pub Arc<T>);
-                    impl<T: ApprovalService> tonic::server::UnaryService<super::SubmitApprovalRequest> for SubmitApprovalSvc<T> {
+                    impl<
+                        T: ApprovalService,
+                    > tonic::server::UnaryService<super::SubmitApprovalRequest>
+                    for SubmitApprovalSvc<T> {
                         type Response = super::SubmitApprovalResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::SubmitApprovalRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SubmitApprovalRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as ApprovalService>::submit_approval(&inner, request).await };
+                            let fut = async move {
+                                <T as ApprovalService>::submit_approval(&inner, request)
+                                    .await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1024,20 +1133,38 @@ pub mod approval_service_server {
                         let method = SubmitApprovalSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -1442,9 +1569,15 @@ impl RequestState {
 }
 /// Generated client implementations.
 pub mod signing_service_client {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
-    use tonic::codegen::http::Uri;
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Signs requests that the policy permits. Each node that takes part evaluates the policy independently.
     #[derive(Debug, Clone)]
     pub struct SigningServiceClient<T> {
@@ -1476,16 +1609,22 @@ pub mod signing_service_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> SigningServiceClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> SigningServiceClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             SigningServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -1530,11 +1669,18 @@ pub mod signing_service_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.SigningService/Sign");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.SigningService/Sign",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.SigningService", "Sign"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.SigningService", "Sign"));
             self.inner.unary(req, path, codec).await
         }
         /// Signs a stream of intents. Each response is sent as soon as it is ready, in any order. The node works on up to 16
@@ -1543,31 +1689,50 @@ pub mod signing_service_client {
         pub async fn batch_sign(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::BatchSignRequest>,
-        ) -> std::result::Result<tonic::Response<tonic::codec::Streaming<super::BatchSignResponse>>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::BatchSignResponse>>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.SigningService/BatchSign");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.SigningService/BatchSign",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.SigningService", "BatchSign"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.SigningService", "BatchSign"));
             self.inner.streaming(req, path, codec).await
         }
         /// Returns the state of one request at this node.
         pub async fn get_request(
             &mut self,
             request: impl tonic::IntoRequest<super::GetRequestRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetRequestResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::GetRequestResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.SigningService/GetRequest");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.SigningService/GetRequest",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.SigningService", "GetRequest"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.SigningService", "GetRequest"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns those of the given request IDs that this node knows to be used, also from tombstones and from a state sync.
@@ -1575,30 +1740,50 @@ pub mod signing_service_client {
         pub async fn list_used_ids(
             &mut self,
             request: impl tonic::IntoRequest<super::ListUsedIdsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListUsedIdsResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ListUsedIdsResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.SigningService/ListUsedIds");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.SigningService/ListUsedIds",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.SigningService", "ListUsedIds"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.SigningService", "ListUsedIds"));
             self.inner.unary(req, path, codec).await
         }
         /// Lists the tenant's requests, newest first.
         pub async fn list_requests(
             &mut self,
             request: impl tonic::IntoRequest<super::ListRequestsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListRequestsResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ListRequestsResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.SigningService/ListRequests");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.SigningService/ListRequests",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.SigningService", "ListRequests"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.SigningService", "ListRequests"));
             self.inner.unary(req, path, codec).await
         }
         /// Cancels a request of any kind that can require approval. The client that made the request must sign the
@@ -1607,15 +1792,25 @@ pub mod signing_service_client {
         pub async fn cancel_request(
             &mut self,
             request: impl tonic::IntoRequest<super::CancelRequestRequest>,
-        ) -> std::result::Result<tonic::Response<super::CancelRequestResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::CancelRequestResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.SigningService/CancelRequest");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.SigningService/CancelRequest",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.SigningService", "CancelRequest"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.SigningService", "CancelRequest"));
             self.inner.unary(req, path, codec).await
         }
         /// Streams the tenant's requests as they change at this node, each in its current state. Several changes in quick
@@ -1623,23 +1818,38 @@ pub mod signing_service_client {
         pub async fn watch_requests(
             &mut self,
             request: impl tonic::IntoRequest<super::WatchRequestsRequest>,
-        ) -> std::result::Result<tonic::Response<tonic::codec::Streaming<super::WatchRequestsResponse>>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::WatchRequestsResponse>>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.SigningService/WatchRequests");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.SigningService/WatchRequests",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.SigningService", "WatchRequests"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.SigningService", "WatchRequests"));
             self.inner.server_streaming(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod signing_service_server {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with SigningServiceServer.
     #[async_trait]
@@ -1652,7 +1862,9 @@ pub mod signing_service_server {
             request: tonic::Request<super::SignRequest>,
         ) -> std::result::Result<tonic::Response<super::SignResponse>, tonic::Status>;
         /// Server streaming response type for the BatchSign method.
-        type BatchSignStream: tonic::codegen::tokio_stream::Stream<Item = std::result::Result<super::BatchSignResponse, tonic::Status>>
+        type BatchSignStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::BatchSignResponse, tonic::Status>,
+            >
             + std::marker::Send
             + 'static;
         /// Signs a stream of intents. Each response is sent as soon as it is ready, in any order. The node works on up to 16
@@ -1666,36 +1878,52 @@ pub mod signing_service_server {
         async fn get_request(
             &self,
             request: tonic::Request<super::GetRequestRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetRequestResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::GetRequestResponse>,
+            tonic::Status,
+        >;
         /// Returns those of the given request IDs that this node knows to be used, also from tombstones and from a state sync.
         /// A node refuses the call while it is fenced or in state sync.
         async fn list_used_ids(
             &self,
             request: tonic::Request<super::ListUsedIdsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListUsedIdsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListUsedIdsResponse>,
+            tonic::Status,
+        >;
         /// Lists the tenant's requests, newest first.
         async fn list_requests(
             &self,
             request: tonic::Request<super::ListRequestsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListRequestsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListRequestsResponse>,
+            tonic::Status,
+        >;
         /// Cancels a request of any kind that can require approval. The client that made the request must sign the
         /// cancellation. After the call succeeds, the request can never be carried out. ALREADY_SIGNED means that it is too
         /// late to cancel. IN_DOUBT means that too few nodes have responded so far, so call again.
         async fn cancel_request(
             &self,
             request: tonic::Request<super::CancelRequestRequest>,
-        ) -> std::result::Result<tonic::Response<super::CancelRequestResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CancelRequestResponse>,
+            tonic::Status,
+        >;
         /// Server streaming response type for the WatchRequests method.
         type WatchRequestsStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::WatchRequestsResponse, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Streams the tenant's requests as they change at this node, each in its current state. Several changes in quick
         /// succession may be reported once. The stream ends when the node shuts down. Resume from the last cursor.
         async fn watch_requests(
             &self,
             request: tonic::Request<super::WatchRequestsRequest>,
-        ) -> std::result::Result<tonic::Response<Self::WatchRequestsStream>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<Self::WatchRequestsStream>,
+            tonic::Status,
+        >;
     }
     /// Signs requests that the policy permits. Each node that takes part evaluates the policy independently.
     #[derive(Debug)]
@@ -1719,7 +1947,10 @@ pub mod signing_service_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -1763,7 +1994,10 @@ pub mod signing_service_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -1771,12 +2005,22 @@ pub mod signing_service_server {
                 "/tally.v1.SigningService/Sign" => {
                     #[allow(non_camel_case_types)]
                     struct SignSvc<T: SigningService>(pub Arc<T>);
-                    impl<T: SigningService> tonic::server::UnaryService<super::SignRequest> for SignSvc<T> {
+                    impl<
+                        T: SigningService,
+                    > tonic::server::UnaryService<super::SignRequest> for SignSvc<T> {
                         type Response = super::SignResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::SignRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SignRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as SigningService>::sign(&inner, request).await };
+                            let fut = async move {
+                                <T as SigningService>::sign(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1789,8 +2033,14 @@ pub mod signing_service_server {
                         let method = SignSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -1799,16 +2049,26 @@ pub mod signing_service_server {
                 "/tally.v1.SigningService/BatchSign" => {
                     #[allow(non_camel_case_types)]
                     struct BatchSignSvc<T: SigningService>(pub Arc<T>);
-                    impl<T: SigningService> tonic::server::StreamingService<super::BatchSignRequest> for BatchSignSvc<T> {
+                    impl<
+                        T: SigningService,
+                    > tonic::server::StreamingService<super::BatchSignRequest>
+                    for BatchSignSvc<T> {
                         type Response = super::BatchSignResponse;
                         type ResponseStream = T::BatchSignStream;
-                        type Future = BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<tonic::Streaming<super::BatchSignRequest>>,
+                            request: tonic::Request<
+                                tonic::Streaming<super::BatchSignRequest>,
+                            >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as SigningService>::batch_sign(&inner, request).await };
+                            let fut = async move {
+                                <T as SigningService>::batch_sign(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1821,8 +2081,14 @@ pub mod signing_service_server {
                         let method = BatchSignSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
@@ -1831,12 +2097,23 @@ pub mod signing_service_server {
                 "/tally.v1.SigningService/GetRequest" => {
                     #[allow(non_camel_case_types)]
                     struct GetRequestSvc<T: SigningService>(pub Arc<T>);
-                    impl<T: SigningService> tonic::server::UnaryService<super::GetRequestRequest> for GetRequestSvc<T> {
+                    impl<
+                        T: SigningService,
+                    > tonic::server::UnaryService<super::GetRequestRequest>
+                    for GetRequestSvc<T> {
                         type Response = super::GetRequestResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::GetRequestRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetRequestRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as SigningService>::get_request(&inner, request).await };
+                            let fut = async move {
+                                <T as SigningService>::get_request(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1849,8 +2126,14 @@ pub mod signing_service_server {
                         let method = GetRequestSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -1859,12 +2142,23 @@ pub mod signing_service_server {
                 "/tally.v1.SigningService/ListUsedIds" => {
                     #[allow(non_camel_case_types)]
                     struct ListUsedIdsSvc<T: SigningService>(pub Arc<T>);
-                    impl<T: SigningService> tonic::server::UnaryService<super::ListUsedIdsRequest> for ListUsedIdsSvc<T> {
+                    impl<
+                        T: SigningService,
+                    > tonic::server::UnaryService<super::ListUsedIdsRequest>
+                    for ListUsedIdsSvc<T> {
                         type Response = super::ListUsedIdsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ListUsedIdsRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListUsedIdsRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as SigningService>::list_used_ids(&inner, request).await };
+                            let fut = async move {
+                                <T as SigningService>::list_used_ids(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1877,8 +2171,14 @@ pub mod signing_service_server {
                         let method = ListUsedIdsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -1887,12 +2187,23 @@ pub mod signing_service_server {
                 "/tally.v1.SigningService/ListRequests" => {
                     #[allow(non_camel_case_types)]
                     struct ListRequestsSvc<T: SigningService>(pub Arc<T>);
-                    impl<T: SigningService> tonic::server::UnaryService<super::ListRequestsRequest> for ListRequestsSvc<T> {
+                    impl<
+                        T: SigningService,
+                    > tonic::server::UnaryService<super::ListRequestsRequest>
+                    for ListRequestsSvc<T> {
                         type Response = super::ListRequestsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ListRequestsRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListRequestsRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as SigningService>::list_requests(&inner, request).await };
+                            let fut = async move {
+                                <T as SigningService>::list_requests(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1905,8 +2216,14 @@ pub mod signing_service_server {
                         let method = ListRequestsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -1915,12 +2232,23 @@ pub mod signing_service_server {
                 "/tally.v1.SigningService/CancelRequest" => {
                     #[allow(non_camel_case_types)]
                     struct CancelRequestSvc<T: SigningService>(pub Arc<T>);
-                    impl<T: SigningService> tonic::server::UnaryService<super::CancelRequestRequest> for CancelRequestSvc<T> {
+                    impl<
+                        T: SigningService,
+                    > tonic::server::UnaryService<super::CancelRequestRequest>
+                    for CancelRequestSvc<T> {
                         type Response = super::CancelRequestResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::CancelRequestRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CancelRequestRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as SigningService>::cancel_request(&inner, request).await };
+                            let fut = async move {
+                                <T as SigningService>::cancel_request(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1933,8 +2261,14 @@ pub mod signing_service_server {
                         let method = CancelRequestSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -1943,13 +2277,24 @@ pub mod signing_service_server {
                 "/tally.v1.SigningService/WatchRequests" => {
                     #[allow(non_camel_case_types)]
                     struct WatchRequestsSvc<T: SigningService>(pub Arc<T>);
-                    impl<T: SigningService> tonic::server::ServerStreamingService<super::WatchRequestsRequest> for WatchRequestsSvc<T> {
+                    impl<
+                        T: SigningService,
+                    > tonic::server::ServerStreamingService<super::WatchRequestsRequest>
+                    for WatchRequestsSvc<T> {
                         type Response = super::WatchRequestsResponse;
                         type ResponseStream = T::WatchRequestsStream;
-                        type Future = BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::WatchRequestsRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::WatchRequestsRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as SigningService>::watch_requests(&inner, request).await };
+                            let fut = async move {
+                                <T as SigningService>::watch_requests(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1962,20 +2307,38 @@ pub mod signing_service_server {
                         let method = WatchRequestsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.server_streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -2276,9 +2639,15 @@ pub struct BalanceBody {
 }
 /// Generated client implementations.
 pub mod activity_service_client {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
-    use tonic::codegen::http::Uri;
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Searches and reports on the requests, payments and denials in one node's audit log. The node starts to build an index
     /// of the log at the first call. Repeat a call until `behind_leaves` in its response is 0.
     #[derive(Debug, Clone)]
@@ -2311,16 +2680,22 @@ pub mod activity_service_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> ActivityServiceClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> ActivityServiceClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             ActivityServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -2360,45 +2735,75 @@ pub mod activity_service_client {
         pub async fn search_requests(
             &mut self,
             request: impl tonic::IntoRequest<super::SearchRequestsRequest>,
-        ) -> std::result::Result<tonic::Response<super::SearchRequestsResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::SearchRequestsResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.ActivityService/SearchRequests");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.ActivityService/SearchRequests",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.ActivityService", "SearchRequests"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.ActivityService", "SearchRequests"));
             self.inner.unary(req, path, codec).await
         }
         /// Exports requests as CSV, with one row for each payment. Each call returns one part of the file.
         pub async fn export_requests(
             &mut self,
             request: impl tonic::IntoRequest<super::ExportRequestsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ExportRequestsResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ExportRequestsResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.ActivityService/ExportRequests");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.ActivityService/ExportRequests",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.ActivityService", "ExportRequests"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.ActivityService", "ExportRequests"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns a report on a period, as a set of tables.
         pub async fn get_report(
             &mut self,
             request: impl tonic::IntoRequest<super::GetReportRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetReportResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::GetReportResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.ActivityService/GetReport");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.ActivityService/GetReport",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.ActivityService", "GetReport"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.ActivityService", "GetReport"));
             self.inner.unary(req, path, codec).await
         }
         /// Reports what happened to a transaction after it was signed. The node writes the outcome to its audit log and does
@@ -2406,15 +2811,25 @@ pub mod activity_service_client {
         pub async fn report_outcome(
             &mut self,
             request: impl tonic::IntoRequest<super::ReportOutcomeRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReportOutcomeResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ReportOutcomeResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.ActivityService/ReportOutcome");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.ActivityService/ReportOutcome",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.ActivityService", "ReportOutcome"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.ActivityService", "ReportOutcome"));
             self.inner.unary(req, path, codec).await
         }
         /// Hands the node a summary of balances, for display only. It replaces the caller's earlier summary. The node does not
@@ -2422,37 +2837,63 @@ pub mod activity_service_client {
         pub async fn report_balances(
             &mut self,
             request: impl tonic::IntoRequest<super::ReportBalancesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReportBalancesResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ReportBalancesResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.ActivityService/ReportBalances");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.ActivityService/ReportBalances",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.ActivityService", "ReportBalances"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.ActivityService", "ReportBalances"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns the latest summary of balances from each client of the tenant.
         pub async fn get_balances(
             &mut self,
             request: impl tonic::IntoRequest<super::GetBalancesRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetBalancesResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::GetBalancesResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.ActivityService/GetBalances");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.ActivityService/GetBalances",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.ActivityService", "GetBalances"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.ActivityService", "GetBalances"));
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod activity_service_server {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ActivityServiceServer.
     #[async_trait]
@@ -2462,34 +2903,52 @@ pub mod activity_service_server {
         async fn search_requests(
             &self,
             request: tonic::Request<super::SearchRequestsRequest>,
-        ) -> std::result::Result<tonic::Response<super::SearchRequestsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::SearchRequestsResponse>,
+            tonic::Status,
+        >;
         /// Exports requests as CSV, with one row for each payment. Each call returns one part of the file.
         async fn export_requests(
             &self,
             request: tonic::Request<super::ExportRequestsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ExportRequestsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ExportRequestsResponse>,
+            tonic::Status,
+        >;
         /// Returns a report on a period, as a set of tables.
         async fn get_report(
             &self,
             request: tonic::Request<super::GetReportRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetReportResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::GetReportResponse>,
+            tonic::Status,
+        >;
         /// Reports what happened to a transaction after it was signed. The node writes the outcome to its audit log and does
         /// not forward it, so send it to every node.
         async fn report_outcome(
             &self,
             request: tonic::Request<super::ReportOutcomeRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReportOutcomeResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ReportOutcomeResponse>,
+            tonic::Status,
+        >;
         /// Hands the node a summary of balances, for display only. It replaces the caller's earlier summary. The node does not
         /// log or forward it, so send it to every node. Requires edition 3 or later.
         async fn report_balances(
             &self,
             request: tonic::Request<super::ReportBalancesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReportBalancesResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ReportBalancesResponse>,
+            tonic::Status,
+        >;
         /// Returns the latest summary of balances from each client of the tenant.
         async fn get_balances(
             &self,
             request: tonic::Request<super::GetBalancesRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetBalancesResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::GetBalancesResponse>,
+            tonic::Status,
+        >;
     }
     /// Searches and reports on the requests, payments and denials in one node's audit log. The node starts to build an index
     /// of the log at the first call. Repeat a call until `behind_leaves` in its response is 0.
@@ -2514,7 +2973,10 @@ pub mod activity_service_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -2558,7 +3020,10 @@ pub mod activity_service_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -2566,12 +3031,24 @@ pub mod activity_service_server {
                 "/tally.v1.ActivityService/SearchRequests" => {
                     #[allow(non_camel_case_types)]
                     struct SearchRequestsSvc<T: ActivityService>(pub Arc<T>);
-                    impl<T: ActivityService> tonic::server::UnaryService<super::SearchRequestsRequest> for SearchRequestsSvc<T> {
+                    impl<
+                        T: ActivityService,
+                    > tonic::server::UnaryService<super::SearchRequestsRequest>
+                    for SearchRequestsSvc<T> {
                         type Response = super::SearchRequestsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::SearchRequestsRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SearchRequestsRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as ActivityService>::search_requests(&inner, request).await };
+                            let fut = async move {
+                                <T as ActivityService>::search_requests(&inner, request)
+                                    .await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -2584,8 +3061,14 @@ pub mod activity_service_server {
                         let method = SearchRequestsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -2594,12 +3077,24 @@ pub mod activity_service_server {
                 "/tally.v1.ActivityService/ExportRequests" => {
                     #[allow(non_camel_case_types)]
                     struct ExportRequestsSvc<T: ActivityService>(pub Arc<T>);
-                    impl<T: ActivityService> tonic::server::UnaryService<super::ExportRequestsRequest> for ExportRequestsSvc<T> {
+                    impl<
+                        T: ActivityService,
+                    > tonic::server::UnaryService<super::ExportRequestsRequest>
+                    for ExportRequestsSvc<T> {
                         type Response = super::ExportRequestsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ExportRequestsRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ExportRequestsRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as ActivityService>::export_requests(&inner, request).await };
+                            let fut = async move {
+                                <T as ActivityService>::export_requests(&inner, request)
+                                    .await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -2612,8 +3107,14 @@ pub mod activity_service_server {
                         let method = ExportRequestsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -2622,12 +3123,23 @@ pub mod activity_service_server {
                 "/tally.v1.ActivityService/GetReport" => {
                     #[allow(non_camel_case_types)]
                     struct GetReportSvc<T: ActivityService>(pub Arc<T>);
-                    impl<T: ActivityService> tonic::server::UnaryService<super::GetReportRequest> for GetReportSvc<T> {
+                    impl<
+                        T: ActivityService,
+                    > tonic::server::UnaryService<super::GetReportRequest>
+                    for GetReportSvc<T> {
                         type Response = super::GetReportResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::GetReportRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetReportRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as ActivityService>::get_report(&inner, request).await };
+                            let fut = async move {
+                                <T as ActivityService>::get_report(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -2640,8 +3152,14 @@ pub mod activity_service_server {
                         let method = GetReportSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -2650,12 +3168,24 @@ pub mod activity_service_server {
                 "/tally.v1.ActivityService/ReportOutcome" => {
                     #[allow(non_camel_case_types)]
                     struct ReportOutcomeSvc<T: ActivityService>(pub Arc<T>);
-                    impl<T: ActivityService> tonic::server::UnaryService<super::ReportOutcomeRequest> for ReportOutcomeSvc<T> {
+                    impl<
+                        T: ActivityService,
+                    > tonic::server::UnaryService<super::ReportOutcomeRequest>
+                    for ReportOutcomeSvc<T> {
                         type Response = super::ReportOutcomeResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ReportOutcomeRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReportOutcomeRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as ActivityService>::report_outcome(&inner, request).await };
+                            let fut = async move {
+                                <T as ActivityService>::report_outcome(&inner, request)
+                                    .await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -2668,8 +3198,14 @@ pub mod activity_service_server {
                         let method = ReportOutcomeSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -2678,12 +3214,24 @@ pub mod activity_service_server {
                 "/tally.v1.ActivityService/ReportBalances" => {
                     #[allow(non_camel_case_types)]
                     struct ReportBalancesSvc<T: ActivityService>(pub Arc<T>);
-                    impl<T: ActivityService> tonic::server::UnaryService<super::ReportBalancesRequest> for ReportBalancesSvc<T> {
+                    impl<
+                        T: ActivityService,
+                    > tonic::server::UnaryService<super::ReportBalancesRequest>
+                    for ReportBalancesSvc<T> {
                         type Response = super::ReportBalancesResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ReportBalancesRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReportBalancesRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as ActivityService>::report_balances(&inner, request).await };
+                            let fut = async move {
+                                <T as ActivityService>::report_balances(&inner, request)
+                                    .await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -2696,8 +3244,14 @@ pub mod activity_service_server {
                         let method = ReportBalancesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -2706,12 +3260,23 @@ pub mod activity_service_server {
                 "/tally.v1.ActivityService/GetBalances" => {
                     #[allow(non_camel_case_types)]
                     struct GetBalancesSvc<T: ActivityService>(pub Arc<T>);
-                    impl<T: ActivityService> tonic::server::UnaryService<super::GetBalancesRequest> for GetBalancesSvc<T> {
+                    impl<
+                        T: ActivityService,
+                    > tonic::server::UnaryService<super::GetBalancesRequest>
+                    for GetBalancesSvc<T> {
                         type Response = super::GetBalancesResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::GetBalancesRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetBalancesRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as ActivityService>::get_balances(&inner, request).await };
+                            let fut = async move {
+                                <T as ActivityService>::get_balances(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -2724,20 +3289,38 @@ pub mod activity_service_server {
                         let method = GetBalancesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -2948,9 +3531,15 @@ pub struct GetProofResponse {
 }
 /// Generated client implementations.
 pub mod audit_service_client {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
-    use tonic::codegen::http::Uri;
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Reads this node's append-only audit log.
     #[derive(Debug, Clone)]
     pub struct AuditServiceClient<T> {
@@ -2982,16 +3571,22 @@ pub mod audit_service_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> AuditServiceClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> AuditServiceClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             AuditServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -3030,16 +3625,25 @@ pub mod audit_service_client {
         pub async fn read_entries(
             &mut self,
             request: impl tonic::IntoRequest<super::ReadEntriesRequest>,
-        ) -> std::result::Result<tonic::Response<tonic::codec::Streaming<super::ReadEntriesResponse>>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ReadEntriesResponse>>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.AuditService/ReadEntries");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.AuditService/ReadEntries",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.AuditService", "ReadEntries"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.AuditService", "ReadEntries"));
             self.inner.server_streaming(req, path, codec).await
         }
         /// Returns a checkpoint over all entries that existed when the call arrived. It is signed with the node's identity
@@ -3047,15 +3651,25 @@ pub mod audit_service_client {
         pub async fn get_checkpoint(
             &mut self,
             request: impl tonic::IntoRequest<super::GetCheckpointRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetCheckpointResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::GetCheckpointResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.AuditService/GetCheckpoint");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.AuditService/GetCheckpoint",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.AuditService", "GetCheckpoint"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.AuditService", "GetCheckpoint"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns a proof that a request's signatures are in this node's audit log (docs/integrate/proofs.md). Any client
@@ -3063,31 +3677,50 @@ pub mod audit_service_client {
         pub async fn get_proof(
             &mut self,
             request: impl tonic::IntoRequest<super::GetProofRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetProofResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::GetProofResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.AuditService/GetProof");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.AuditService/GetProof",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.AuditService", "GetProof"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.AuditService", "GetProof"));
             self.inner.unary(req, path, codec).await
         }
         /// Streams the audit log in order, as CloudEvents (docs/integrate/events.md).
         pub async fn read_events(
             &mut self,
             request: impl tonic::IntoRequest<super::ReadEventsRequest>,
-        ) -> std::result::Result<tonic::Response<tonic::codec::Streaming<super::ReadEventsResponse>>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ReadEventsResponse>>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.AuditService/ReadEvents");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.AuditService/ReadEvents",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.AuditService", "ReadEvents"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.AuditService", "ReadEvents"));
             self.inner.server_streaming(req, path, codec).await
         }
         /// Returns the log's public key, and what log witnesses and time-stamp authorities have signed
@@ -3095,49 +3728,78 @@ pub mod audit_service_client {
         pub async fn get_log_evidence(
             &mut self,
             request: impl tonic::IntoRequest<super::GetLogEvidenceRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetLogEvidenceResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::GetLogEvidenceResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.AuditService/GetLogEvidence");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.AuditService/GetLogEvidence",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.AuditService", "GetLogEvidence"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.AuditService", "GetLogEvidence"));
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod audit_service_server {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with AuditServiceServer.
     #[async_trait]
     pub trait AuditService: std::marker::Send + std::marker::Sync + 'static {
         /// Server streaming response type for the ReadEntries method.
-        type ReadEntriesStream: tonic::codegen::tokio_stream::Stream<Item = std::result::Result<super::ReadEntriesResponse, tonic::Status>>
+        type ReadEntriesStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ReadEntriesResponse, tonic::Status>,
+            >
             + std::marker::Send
             + 'static;
         /// Streams audit log entries in order.
         async fn read_entries(
             &self,
             request: tonic::Request<super::ReadEntriesRequest>,
-        ) -> std::result::Result<tonic::Response<Self::ReadEntriesStream>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<Self::ReadEntriesStream>,
+            tonic::Status,
+        >;
         /// Returns a checkpoint over all entries that existed when the call arrived. It is signed with the node's identity
         /// key.
         async fn get_checkpoint(
             &self,
             request: tonic::Request<super::GetCheckpointRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetCheckpointResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::GetCheckpointResponse>,
+            tonic::Status,
+        >;
         /// Returns a proof that a request's signatures are in this node's audit log (docs/integrate/proofs.md). Any client
         /// that may see the request's result may call it. For an HSM key, only the home node has a proof.
         async fn get_proof(
             &self,
             request: tonic::Request<super::GetProofRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetProofResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::GetProofResponse>,
+            tonic::Status,
+        >;
         /// Server streaming response type for the ReadEvents method.
-        type ReadEventsStream: tonic::codegen::tokio_stream::Stream<Item = std::result::Result<super::ReadEventsResponse, tonic::Status>>
+        type ReadEventsStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ReadEventsResponse, tonic::Status>,
+            >
             + std::marker::Send
             + 'static;
         /// Streams the audit log in order, as CloudEvents (docs/integrate/events.md).
@@ -3150,7 +3812,10 @@ pub mod audit_service_server {
         async fn get_log_evidence(
             &self,
             request: tonic::Request<super::GetLogEvidenceRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetLogEvidenceResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::GetLogEvidenceResponse>,
+            tonic::Status,
+        >;
     }
     /// Reads this node's append-only audit log.
     #[derive(Debug)]
@@ -3174,7 +3839,10 @@ pub mod audit_service_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -3218,7 +3886,10 @@ pub mod audit_service_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -3226,13 +3897,24 @@ pub mod audit_service_server {
                 "/tally.v1.AuditService/ReadEntries" => {
                     #[allow(non_camel_case_types)]
                     struct ReadEntriesSvc<T: AuditService>(pub Arc<T>);
-                    impl<T: AuditService> tonic::server::ServerStreamingService<super::ReadEntriesRequest> for ReadEntriesSvc<T> {
+                    impl<
+                        T: AuditService,
+                    > tonic::server::ServerStreamingService<super::ReadEntriesRequest>
+                    for ReadEntriesSvc<T> {
                         type Response = super::ReadEntriesResponse;
                         type ResponseStream = T::ReadEntriesStream;
-                        type Future = BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ReadEntriesRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadEntriesRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as AuditService>::read_entries(&inner, request).await };
+                            let fut = async move {
+                                <T as AuditService>::read_entries(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -3245,8 +3927,14 @@ pub mod audit_service_server {
                         let method = ReadEntriesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.server_streaming(method, req).await;
                         Ok(res)
                     };
@@ -3255,12 +3943,23 @@ pub mod audit_service_server {
                 "/tally.v1.AuditService/GetCheckpoint" => {
                     #[allow(non_camel_case_types)]
                     struct GetCheckpointSvc<T: AuditService>(pub Arc<T>);
-                    impl<T: AuditService> tonic::server::UnaryService<super::GetCheckpointRequest> for GetCheckpointSvc<T> {
+                    impl<
+                        T: AuditService,
+                    > tonic::server::UnaryService<super::GetCheckpointRequest>
+                    for GetCheckpointSvc<T> {
                         type Response = super::GetCheckpointResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::GetCheckpointRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetCheckpointRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as AuditService>::get_checkpoint(&inner, request).await };
+                            let fut = async move {
+                                <T as AuditService>::get_checkpoint(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -3273,8 +3972,14 @@ pub mod audit_service_server {
                         let method = GetCheckpointSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -3283,12 +3988,23 @@ pub mod audit_service_server {
                 "/tally.v1.AuditService/GetProof" => {
                     #[allow(non_camel_case_types)]
                     struct GetProofSvc<T: AuditService>(pub Arc<T>);
-                    impl<T: AuditService> tonic::server::UnaryService<super::GetProofRequest> for GetProofSvc<T> {
+                    impl<
+                        T: AuditService,
+                    > tonic::server::UnaryService<super::GetProofRequest>
+                    for GetProofSvc<T> {
                         type Response = super::GetProofResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::GetProofRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetProofRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as AuditService>::get_proof(&inner, request).await };
+                            let fut = async move {
+                                <T as AuditService>::get_proof(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -3301,8 +4017,14 @@ pub mod audit_service_server {
                         let method = GetProofSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -3311,13 +4033,24 @@ pub mod audit_service_server {
                 "/tally.v1.AuditService/ReadEvents" => {
                     #[allow(non_camel_case_types)]
                     struct ReadEventsSvc<T: AuditService>(pub Arc<T>);
-                    impl<T: AuditService> tonic::server::ServerStreamingService<super::ReadEventsRequest> for ReadEventsSvc<T> {
+                    impl<
+                        T: AuditService,
+                    > tonic::server::ServerStreamingService<super::ReadEventsRequest>
+                    for ReadEventsSvc<T> {
                         type Response = super::ReadEventsResponse;
                         type ResponseStream = T::ReadEventsStream;
-                        type Future = BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ReadEventsRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadEventsRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as AuditService>::read_events(&inner, request).await };
+                            let fut = async move {
+                                <T as AuditService>::read_events(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -3330,8 +4063,14 @@ pub mod audit_service_server {
                         let method = ReadEventsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.server_streaming(method, req).await;
                         Ok(res)
                     };
@@ -3340,12 +4079,23 @@ pub mod audit_service_server {
                 "/tally.v1.AuditService/GetLogEvidence" => {
                     #[allow(non_camel_case_types)]
                     struct GetLogEvidenceSvc<T: AuditService>(pub Arc<T>);
-                    impl<T: AuditService> tonic::server::UnaryService<super::GetLogEvidenceRequest> for GetLogEvidenceSvc<T> {
+                    impl<
+                        T: AuditService,
+                    > tonic::server::UnaryService<super::GetLogEvidenceRequest>
+                    for GetLogEvidenceSvc<T> {
                         type Response = super::GetLogEvidenceResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::GetLogEvidenceRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetLogEvidenceRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as AuditService>::get_log_evidence(&inner, request).await };
+                            let fut = async move {
+                                <T as AuditService>::get_log_evidence(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -3358,20 +4108,38 @@ pub mod audit_service_server {
                         let method = GetLogEvidenceSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -3491,9 +4259,15 @@ pub struct PutContentResponse {
 }
 /// Generated client implementations.
 pub mod content_service_client {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
-    use tonic::codegen::http::Uri;
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Accepts content that is too large for an intent. The intent refers to it by `content_sha256` and `content_size`.
     #[derive(Debug, Clone)]
     pub struct ContentServiceClient<T> {
@@ -3525,16 +4299,22 @@ pub mod content_service_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> ContentServiceClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> ContentServiceClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             ContentServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -3575,22 +4355,38 @@ pub mod content_service_client {
         pub async fn put_content(
             &mut self,
             request: impl tonic::IntoRequest<super::PutContentRequest>,
-        ) -> std::result::Result<tonic::Response<super::PutContentResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::PutContentResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.ContentService/PutContent");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.ContentService/PutContent",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.ContentService", "PutContent"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.ContentService", "PutContent"));
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod content_service_server {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ContentServiceServer.
     #[async_trait]
@@ -3601,7 +4397,10 @@ pub mod content_service_server {
         async fn put_content(
             &self,
             request: tonic::Request<super::PutContentRequest>,
-        ) -> std::result::Result<tonic::Response<super::PutContentResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::PutContentResponse>,
+            tonic::Status,
+        >;
     }
     /// Accepts content that is too large for an intent. The intent refers to it by `content_sha256` and `content_size`.
     #[derive(Debug)]
@@ -3625,7 +4424,10 @@ pub mod content_service_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -3669,7 +4471,10 @@ pub mod content_service_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -3677,12 +4482,23 @@ pub mod content_service_server {
                 "/tally.v1.ContentService/PutContent" => {
                     #[allow(non_camel_case_types)]
                     struct PutContentSvc<T: ContentService>(pub Arc<T>);
-                    impl<T: ContentService> tonic::server::UnaryService<super::PutContentRequest> for PutContentSvc<T> {
+                    impl<
+                        T: ContentService,
+                    > tonic::server::UnaryService<super::PutContentRequest>
+                    for PutContentSvc<T> {
                         type Response = super::PutContentResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::PutContentRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PutContentRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as ContentService>::put_content(&inner, request).await };
+                            let fut = async move {
+                                <T as ContentService>::put_content(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -3695,20 +4511,38 @@ pub mod content_service_server {
                         let method = PutContentSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -3887,9 +4721,15 @@ pub struct ExportCardsResponse {
 }
 /// Generated client implementations.
 pub mod export_service_client {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
-    use tonic::codegen::http::Uri;
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Exports the cards of a token domain to a recipient that the policy bundle names. Only the home node of a token domain
     /// serves its calls. Any other node returns HOME_NODE.
     #[derive(Debug, Clone)]
@@ -3922,16 +4762,22 @@ pub mod export_service_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> ExportServiceClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> ExportServiceClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             ExportServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -3974,29 +4820,46 @@ pub mod export_service_client {
         pub async fn export_cards(
             &mut self,
             request: impl tonic::IntoRequest<super::ExportCardsRequest>,
-        ) -> std::result::Result<tonic::Response<tonic::codec::Streaming<super::ExportCardsResponse>>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ExportCardsResponse>>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.ExportService/ExportCards");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.ExportService/ExportCards",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.ExportService", "ExportCards"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.ExportService", "ExportCards"));
             self.inner.server_streaming(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod export_service_server {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ExportServiceServer.
     #[async_trait]
     pub trait ExportService: std::marker::Send + std::marker::Sync + 'static {
         /// Server streaming response type for the ExportCards method.
-        type ExportCardsStream: tonic::codegen::tokio_stream::Stream<Item = std::result::Result<super::ExportCardsResponse, tonic::Status>>
+        type ExportCardsStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ExportCardsResponse, tonic::Status>,
+            >
             + std::marker::Send
             + 'static;
         /// Writes the domain's cards as CSV, encrypts them to the recipient's OpenPGP key, and streams the ciphertext. One
@@ -4007,7 +4870,10 @@ pub mod export_service_server {
         async fn export_cards(
             &self,
             request: tonic::Request<super::ExportCardsRequest>,
-        ) -> std::result::Result<tonic::Response<Self::ExportCardsStream>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<Self::ExportCardsStream>,
+            tonic::Status,
+        >;
     }
     /// Exports the cards of a token domain to a recipient that the policy bundle names. Only the home node of a token domain
     /// serves its calls. Any other node returns HOME_NODE.
@@ -4032,7 +4898,10 @@ pub mod export_service_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -4076,7 +4945,10 @@ pub mod export_service_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -4084,13 +4956,24 @@ pub mod export_service_server {
                 "/tally.v1.ExportService/ExportCards" => {
                     #[allow(non_camel_case_types)]
                     struct ExportCardsSvc<T: ExportService>(pub Arc<T>);
-                    impl<T: ExportService> tonic::server::ServerStreamingService<super::ExportCardsRequest> for ExportCardsSvc<T> {
+                    impl<
+                        T: ExportService,
+                    > tonic::server::ServerStreamingService<super::ExportCardsRequest>
+                    for ExportCardsSvc<T> {
                         type Response = super::ExportCardsResponse;
                         type ResponseStream = T::ExportCardsStream;
-                        type Future = BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ExportCardsRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ExportCardsRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as ExportService>::export_cards(&inner, request).await };
+                            let fut = async move {
+                                <T as ExportService>::export_cards(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -4103,20 +4986,38 @@ pub mod export_service_server {
                         let method = ExportCardsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.server_streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -4231,9 +5132,15 @@ impl RepeatsCheck {
 }
 /// Generated client implementations.
 pub mod forward_service_client {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
-    use tonic::codegen::http::Uri;
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Sends stored cards to payment processors. Only the home node of a token domain serves its calls. Any other node
     /// returns HOME_NODE.
     #[derive(Debug, Clone)]
@@ -4266,16 +5173,22 @@ pub mod forward_service_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> ForwardServiceClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> ForwardServiceClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             ForwardServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -4318,22 +5231,38 @@ pub mod forward_service_client {
         pub async fn forward(
             &mut self,
             request: impl tonic::IntoRequest<super::ForwardRequest>,
-        ) -> std::result::Result<tonic::Response<super::ForwardResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ForwardResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.ForwardService/Forward");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.ForwardService/Forward",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.ForwardService", "Forward"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.ForwardService", "Forward"));
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod forward_service_server {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ForwardServiceServer.
     #[async_trait]
@@ -4371,7 +5300,10 @@ pub mod forward_service_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -4415,7 +5347,10 @@ pub mod forward_service_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -4423,12 +5358,23 @@ pub mod forward_service_server {
                 "/tally.v1.ForwardService/Forward" => {
                     #[allow(non_camel_case_types)]
                     struct ForwardSvc<T: ForwardService>(pub Arc<T>);
-                    impl<T: ForwardService> tonic::server::UnaryService<super::ForwardRequest> for ForwardSvc<T> {
+                    impl<
+                        T: ForwardService,
+                    > tonic::server::UnaryService<super::ForwardRequest>
+                    for ForwardSvc<T> {
                         type Response = super::ForwardResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ForwardRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ForwardRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as ForwardService>::forward(&inner, request).await };
+                            let fut = async move {
+                                <T as ForwardService>::forward(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -4441,20 +5387,38 @@ pub mod forward_service_server {
                         let method = ForwardSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -4604,9 +5568,15 @@ pub struct UnfreezeSpecBody {
 }
 /// Generated client implementations.
 pub mod freeze_service_client {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
-    use tonic::codegen::http::Uri;
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Provides an emergency stop for one key or for the whole cluster. Any one node can impose a freeze immediately.
     /// Lifting it requires a majority of nodes.
     #[derive(Debug, Clone)]
@@ -4639,16 +5609,22 @@ pub mod freeze_service_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> FreezeServiceClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> FreezeServiceClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             FreezeServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -4692,41 +5668,68 @@ pub mod freeze_service_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.FreezeService/Freeze");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.FreezeService/Freeze",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.FreezeService", "Freeze"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.FreezeService", "Freeze"));
             self.inner.unary(req, path, codec).await
         }
         /// Asks all nodes to lift freezes. Each node decides independently.
         pub async fn unfreeze(
             &mut self,
             request: impl tonic::IntoRequest<super::UnfreezeRequest>,
-        ) -> std::result::Result<tonic::Response<super::UnfreezeResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::UnfreezeResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.FreezeService/Unfreeze");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.FreezeService/Unfreeze",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.FreezeService", "Unfreeze"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.FreezeService", "Unfreeze"));
             self.inner.unary(req, path, codec).await
         }
         /// Lists the freezes in force at this node.
         pub async fn list_freezes(
             &mut self,
             request: impl tonic::IntoRequest<super::ListFreezesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListFreezesResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ListFreezesResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.FreezeService/ListFreezes");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.FreezeService/ListFreezes",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.FreezeService", "ListFreezes"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.FreezeService", "ListFreezes"));
             self.inner.unary(req, path, codec).await
         }
         /// Lists the keys, KEKs and token domains that a freeze does not stop yet. Call it if a freeze's `told.waiting` is not
@@ -4734,22 +5737,38 @@ pub mod freeze_service_client {
         pub async fn list_unstopped(
             &mut self,
             request: impl tonic::IntoRequest<super::ListUnstoppedRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListUnstoppedResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ListUnstoppedResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.FreezeService/ListUnstopped");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.FreezeService/ListUnstopped",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.FreezeService", "ListUnstopped"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.FreezeService", "ListUnstopped"));
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod freeze_service_server {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with FreezeServiceServer.
     #[async_trait]
@@ -4764,18 +5783,27 @@ pub mod freeze_service_server {
         async fn unfreeze(
             &self,
             request: tonic::Request<super::UnfreezeRequest>,
-        ) -> std::result::Result<tonic::Response<super::UnfreezeResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::UnfreezeResponse>,
+            tonic::Status,
+        >;
         /// Lists the freezes in force at this node.
         async fn list_freezes(
             &self,
             request: tonic::Request<super::ListFreezesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListFreezesResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListFreezesResponse>,
+            tonic::Status,
+        >;
         /// Lists the keys, KEKs and token domains that a freeze does not stop yet. Call it if a freeze's `told.waiting` is not
         /// empty. An error means that this is not known.
         async fn list_unstopped(
             &self,
             request: tonic::Request<super::ListUnstoppedRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListUnstoppedResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListUnstoppedResponse>,
+            tonic::Status,
+        >;
     }
     /// Provides an emergency stop for one key or for the whole cluster. Any one node can impose a freeze immediately.
     /// Lifting it requires a majority of nodes.
@@ -4800,7 +5828,10 @@ pub mod freeze_service_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -4844,7 +5875,10 @@ pub mod freeze_service_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -4852,12 +5886,23 @@ pub mod freeze_service_server {
                 "/tally.v1.FreezeService/Freeze" => {
                     #[allow(non_camel_case_types)]
                     struct FreezeSvc<T: FreezeService>(pub Arc<T>);
-                    impl<T: FreezeService> tonic::server::UnaryService<super::FreezeRequest> for FreezeSvc<T> {
+                    impl<
+                        T: FreezeService,
+                    > tonic::server::UnaryService<super::FreezeRequest>
+                    for FreezeSvc<T> {
                         type Response = super::FreezeResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::FreezeRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FreezeRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as FreezeService>::freeze(&inner, request).await };
+                            let fut = async move {
+                                <T as FreezeService>::freeze(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -4870,8 +5915,14 @@ pub mod freeze_service_server {
                         let method = FreezeSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -4880,12 +5931,23 @@ pub mod freeze_service_server {
                 "/tally.v1.FreezeService/Unfreeze" => {
                     #[allow(non_camel_case_types)]
                     struct UnfreezeSvc<T: FreezeService>(pub Arc<T>);
-                    impl<T: FreezeService> tonic::server::UnaryService<super::UnfreezeRequest> for UnfreezeSvc<T> {
+                    impl<
+                        T: FreezeService,
+                    > tonic::server::UnaryService<super::UnfreezeRequest>
+                    for UnfreezeSvc<T> {
                         type Response = super::UnfreezeResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::UnfreezeRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UnfreezeRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as FreezeService>::unfreeze(&inner, request).await };
+                            let fut = async move {
+                                <T as FreezeService>::unfreeze(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -4898,8 +5960,14 @@ pub mod freeze_service_server {
                         let method = UnfreezeSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -4908,12 +5976,23 @@ pub mod freeze_service_server {
                 "/tally.v1.FreezeService/ListFreezes" => {
                     #[allow(non_camel_case_types)]
                     struct ListFreezesSvc<T: FreezeService>(pub Arc<T>);
-                    impl<T: FreezeService> tonic::server::UnaryService<super::ListFreezesRequest> for ListFreezesSvc<T> {
+                    impl<
+                        T: FreezeService,
+                    > tonic::server::UnaryService<super::ListFreezesRequest>
+                    for ListFreezesSvc<T> {
                         type Response = super::ListFreezesResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ListFreezesRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListFreezesRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as FreezeService>::list_freezes(&inner, request).await };
+                            let fut = async move {
+                                <T as FreezeService>::list_freezes(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -4926,8 +6005,14 @@ pub mod freeze_service_server {
                         let method = ListFreezesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -4936,12 +6021,23 @@ pub mod freeze_service_server {
                 "/tally.v1.FreezeService/ListUnstopped" => {
                     #[allow(non_camel_case_types)]
                     struct ListUnstoppedSvc<T: FreezeService>(pub Arc<T>);
-                    impl<T: FreezeService> tonic::server::UnaryService<super::ListUnstoppedRequest> for ListUnstoppedSvc<T> {
+                    impl<
+                        T: FreezeService,
+                    > tonic::server::UnaryService<super::ListUnstoppedRequest>
+                    for ListUnstoppedSvc<T> {
                         type Response = super::ListUnstoppedResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ListUnstoppedRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListUnstoppedRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as FreezeService>::list_unstopped(&inner, request).await };
+                            let fut = async move {
+                                <T as FreezeService>::list_unstopped(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -4954,20 +6050,38 @@ pub mod freeze_service_server {
                         let method = ListUnstoppedSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -5307,9 +6421,15 @@ pub struct Key {
 }
 /// Generated client implementations.
 pub mod key_service_client {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
-    use tonic::codegen::http::Uri;
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Creates, shows, retires and destroys keys, and changes their shares.
     #[derive(Debug, Clone)]
     pub struct KeyServiceClient<T> {
@@ -5341,16 +6461,22 @@ pub mod key_service_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> KeyServiceClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> KeyServiceClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             KeyServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -5391,15 +6517,25 @@ pub mod key_service_client {
         pub async fn create_key(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::CreateKeyResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::CreateKeyResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.KeyService/CreateKey");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.KeyService/CreateKey",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.KeyService", "CreateKey"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.KeyService", "CreateKey"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns this node's one-time encryption key for an import, and generates it if there is none. Call it on every
@@ -5408,30 +6544,50 @@ pub mod key_service_client {
         pub async fn prepare_import(
             &mut self,
             request: impl tonic::IntoRequest<super::PrepareImportRequest>,
-        ) -> std::result::Result<tonic::Response<super::PrepareImportResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::PrepareImportResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.KeyService/PrepareImport");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.KeyService/PrepareImport",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.KeyService", "PrepareImport"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.KeyService", "PrepareImport"));
             self.inner.unary(req, path, codec).await
         }
         /// Lists this node's one-time keys for imports under one name in the caller's tenant.
         pub async fn list_one_time_keys(
             &mut self,
             request: impl tonic::IntoRequest<super::ListOneTimeKeysRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListOneTimeKeysResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ListOneTimeKeysResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.KeyService/ListOneTimeKeys");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.KeyService/ListOneTimeKeys",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.KeyService", "ListOneTimeKeys"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.KeyService", "ListOneTimeKeys"));
             self.inner.unary(req, path, codec).await
         }
         /// Checks an import at this node only: the policy, the name, the public key and this node's share. It stores nothing.
@@ -5439,15 +6595,25 @@ pub mod key_service_client {
         pub async fn check_import(
             &mut self,
             request: impl tonic::IntoRequest<super::CheckImportRequest>,
-        ) -> std::result::Result<tonic::Response<super::CheckImportResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::CheckImportResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.KeyService/CheckImport");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.KeyService/CheckImport",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.KeyService", "CheckImport"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.KeyService", "CheckImport"));
             self.inner.unary(req, path, codec).await
         }
         /// Imports a key that was split offline. All signers check their shares, replace them with new ones, and certify the
@@ -5456,15 +6622,25 @@ pub mod key_service_client {
         pub async fn import_key(
             &mut self,
             request: impl tonic::IntoRequest<super::ImportKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::ImportKeyResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ImportKeyResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.KeyService/ImportKey");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.KeyService/ImportKey",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.KeyService", "ImportKey"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.KeyService", "ImportKey"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns one key.
@@ -5475,26 +6651,43 @@ pub mod key_service_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.KeyService/GetKey");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.KeyService/GetKey",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.KeyService", "GetKey"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.KeyService", "GetKey"));
             self.inner.unary(req, path, codec).await
         }
         /// Lists the keys that the caller can see.
         pub async fn list_keys(
             &mut self,
             request: impl tonic::IntoRequest<super::ListKeysRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListKeysResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ListKeysResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.KeyService/ListKeys");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.KeyService/ListKeys",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.KeyService", "ListKeys"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.KeyService", "ListKeys"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns the public key and address of a non-hardened child key. An HSM key has only its own public key, and a KEK
@@ -5502,15 +6695,25 @@ pub mod key_service_client {
         pub async fn derive_key(
             &mut self,
             request: impl tonic::IntoRequest<super::DeriveKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeriveKeyResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::DeriveKeyResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.KeyService/DeriveKey");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.KeyService/DeriveKey",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.KeyService", "DeriveKey"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.KeyService", "DeriveKey"));
             self.inner.unary(req, path, codec).await
         }
         /// Refreshes, repairs or reshares a threshold key. Its addresses do not change. The call needs every new share holder
@@ -5518,15 +6721,25 @@ pub mod key_service_client {
         pub async fn change_shares(
             &mut self,
             request: impl tonic::IntoRequest<super::ChangeSharesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ChangeSharesResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ChangeSharesResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.KeyService/ChangeShares");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.KeyService/ChangeShares",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.KeyService", "ChangeShares"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.KeyService", "ChangeShares"));
             self.inner.unary(req, path, codec).await
         }
         /// Retires a signing key, so that it never signs again. A majority of nodes must permit this. After
@@ -5535,15 +6748,25 @@ pub mod key_service_client {
         pub async fn retire_key(
             &mut self,
             request: impl tonic::IntoRequest<super::RetireKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::RetireKeyResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::RetireKeyResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.KeyService/RetireKey");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.KeyService/RetireKey",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.KeyService", "RetireKey"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.KeyService", "RetireKey"));
             self.inner.unary(req, path, codec).await
         }
         /// Destroys a retired key that is not frozen. Every node erases its key material, but the name and the public key
@@ -5551,22 +6774,38 @@ pub mod key_service_client {
         pub async fn destroy_key(
             &mut self,
             request: impl tonic::IntoRequest<super::DestroyKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::DestroyKeyResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::DestroyKeyResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.KeyService/DestroyKey");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.KeyService/DestroyKey",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.KeyService", "DestroyKey"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.KeyService", "DestroyKey"));
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod key_service_server {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with KeyServiceServer.
     #[async_trait]
@@ -5577,32 +6816,47 @@ pub mod key_service_server {
         async fn create_key(
             &self,
             request: tonic::Request<super::CreateKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::CreateKeyResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CreateKeyResponse>,
+            tonic::Status,
+        >;
         /// Returns this node's one-time encryption key for an import, and generates it if there is none. Call it on every
         /// signer. A rule for `import_key` must permit the caller, with or without approvals. Needs bundle edition 3.
         /// For an HSM key, call it on the home node. That needs a rule for `import_hsm_key`, and bundle edition 4.
         async fn prepare_import(
             &self,
             request: tonic::Request<super::PrepareImportRequest>,
-        ) -> std::result::Result<tonic::Response<super::PrepareImportResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::PrepareImportResponse>,
+            tonic::Status,
+        >;
         /// Lists this node's one-time keys for imports under one name in the caller's tenant.
         async fn list_one_time_keys(
             &self,
             request: tonic::Request<super::ListOneTimeKeysRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListOneTimeKeysResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListOneTimeKeysResponse>,
+            tonic::Status,
+        >;
         /// Checks an import at this node only: the policy, the name, the public key and this node's share. It stores nothing.
         /// For an HSM key, the home node checks the wrapped key.
         async fn check_import(
             &self,
             request: tonic::Request<super::CheckImportRequest>,
-        ) -> std::result::Result<tonic::Response<super::CheckImportResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CheckImportResponse>,
+            tonic::Status,
+        >;
         /// Imports a key that was split offline. All signers check their shares, replace them with new ones, and certify the
         /// key. After APPROVALS_REQUIRED, send the same request again once it is approved.
         /// An HSM key is unwrapped by its home node instead, and a majority of nodes certifies its name.
         async fn import_key(
             &self,
             request: tonic::Request<super::ImportKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::ImportKeyResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ImportKeyResponse>,
+            tonic::Status,
+        >;
         /// Returns one key.
         async fn get_key(
             &self,
@@ -5612,32 +6866,47 @@ pub mod key_service_server {
         async fn list_keys(
             &self,
             request: tonic::Request<super::ListKeysRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListKeysResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListKeysResponse>,
+            tonic::Status,
+        >;
         /// Returns the public key and address of a non-hardened child key. An HSM key has only its own public key, and a KEK
         /// has none.
         async fn derive_key(
             &self,
             request: tonic::Request<super::DeriveKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeriveKeyResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DeriveKeyResponse>,
+            tonic::Status,
+        >;
         /// Refreshes, repairs or reshares a threshold key. Its addresses do not change. The call needs every new share holder
         /// and a quorum of all nodes. After APPROVALS_REQUIRED or a failure, send the same intent again.
         async fn change_shares(
             &self,
             request: tonic::Request<super::ChangeSharesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ChangeSharesResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ChangeSharesResponse>,
+            tonic::Status,
+        >;
         /// Retires a signing key, so that it never signs again. A majority of nodes must permit this. After
         /// APPROVALS_REQUIRED, send the same intent again once it is approved. If the key is already retired, the call only
         /// updates the nodes that are behind.
         async fn retire_key(
             &self,
             request: tonic::Request<super::RetireKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::RetireKeyResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::RetireKeyResponse>,
+            tonic::Status,
+        >;
         /// Destroys a retired key that is not frozen. Every node erases its key material, but the name and the public key
         /// remain. In other respects the call works like RetireKey.
         async fn destroy_key(
             &self,
             request: tonic::Request<super::DestroyKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::DestroyKeyResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DestroyKeyResponse>,
+            tonic::Status,
+        >;
     }
     /// Creates, shows, retires and destroys keys, and changes their shares.
     #[derive(Debug)]
@@ -5661,7 +6930,10 @@ pub mod key_service_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -5705,7 +6977,10 @@ pub mod key_service_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -5713,12 +6988,23 @@ pub mod key_service_server {
                 "/tally.v1.KeyService/CreateKey" => {
                     #[allow(non_camel_case_types)]
                     struct CreateKeySvc<T: KeyService>(pub Arc<T>);
-                    impl<T: KeyService> tonic::server::UnaryService<super::CreateKeyRequest> for CreateKeySvc<T> {
+                    impl<
+                        T: KeyService,
+                    > tonic::server::UnaryService<super::CreateKeyRequest>
+                    for CreateKeySvc<T> {
                         type Response = super::CreateKeyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::CreateKeyRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CreateKeyRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as KeyService>::create_key(&inner, request).await };
+                            let fut = async move {
+                                <T as KeyService>::create_key(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -5731,8 +7017,14 @@ pub mod key_service_server {
                         let method = CreateKeySvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -5741,12 +7033,23 @@ pub mod key_service_server {
                 "/tally.v1.KeyService/PrepareImport" => {
                     #[allow(non_camel_case_types)]
                     struct PrepareImportSvc<T: KeyService>(pub Arc<T>);
-                    impl<T: KeyService> tonic::server::UnaryService<super::PrepareImportRequest> for PrepareImportSvc<T> {
+                    impl<
+                        T: KeyService,
+                    > tonic::server::UnaryService<super::PrepareImportRequest>
+                    for PrepareImportSvc<T> {
                         type Response = super::PrepareImportResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::PrepareImportRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PrepareImportRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as KeyService>::prepare_import(&inner, request).await };
+                            let fut = async move {
+                                <T as KeyService>::prepare_import(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -5759,8 +7062,14 @@ pub mod key_service_server {
                         let method = PrepareImportSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -5769,12 +7078,23 @@ pub mod key_service_server {
                 "/tally.v1.KeyService/ListOneTimeKeys" => {
                     #[allow(non_camel_case_types)]
                     struct ListOneTimeKeysSvc<T: KeyService>(pub Arc<T>);
-                    impl<T: KeyService> tonic::server::UnaryService<super::ListOneTimeKeysRequest> for ListOneTimeKeysSvc<T> {
+                    impl<
+                        T: KeyService,
+                    > tonic::server::UnaryService<super::ListOneTimeKeysRequest>
+                    for ListOneTimeKeysSvc<T> {
                         type Response = super::ListOneTimeKeysResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ListOneTimeKeysRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListOneTimeKeysRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as KeyService>::list_one_time_keys(&inner, request).await };
+                            let fut = async move {
+                                <T as KeyService>::list_one_time_keys(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -5787,8 +7107,14 @@ pub mod key_service_server {
                         let method = ListOneTimeKeysSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -5797,12 +7123,23 @@ pub mod key_service_server {
                 "/tally.v1.KeyService/CheckImport" => {
                     #[allow(non_camel_case_types)]
                     struct CheckImportSvc<T: KeyService>(pub Arc<T>);
-                    impl<T: KeyService> tonic::server::UnaryService<super::CheckImportRequest> for CheckImportSvc<T> {
+                    impl<
+                        T: KeyService,
+                    > tonic::server::UnaryService<super::CheckImportRequest>
+                    for CheckImportSvc<T> {
                         type Response = super::CheckImportResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::CheckImportRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CheckImportRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as KeyService>::check_import(&inner, request).await };
+                            let fut = async move {
+                                <T as KeyService>::check_import(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -5815,8 +7152,14 @@ pub mod key_service_server {
                         let method = CheckImportSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -5825,12 +7168,23 @@ pub mod key_service_server {
                 "/tally.v1.KeyService/ImportKey" => {
                     #[allow(non_camel_case_types)]
                     struct ImportKeySvc<T: KeyService>(pub Arc<T>);
-                    impl<T: KeyService> tonic::server::UnaryService<super::ImportKeyRequest> for ImportKeySvc<T> {
+                    impl<
+                        T: KeyService,
+                    > tonic::server::UnaryService<super::ImportKeyRequest>
+                    for ImportKeySvc<T> {
                         type Response = super::ImportKeyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ImportKeyRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ImportKeyRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as KeyService>::import_key(&inner, request).await };
+                            let fut = async move {
+                                <T as KeyService>::import_key(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -5843,8 +7197,14 @@ pub mod key_service_server {
                         let method = ImportKeySvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -5853,12 +7213,21 @@ pub mod key_service_server {
                 "/tally.v1.KeyService/GetKey" => {
                     #[allow(non_camel_case_types)]
                     struct GetKeySvc<T: KeyService>(pub Arc<T>);
-                    impl<T: KeyService> tonic::server::UnaryService<super::GetKeyRequest> for GetKeySvc<T> {
+                    impl<T: KeyService> tonic::server::UnaryService<super::GetKeyRequest>
+                    for GetKeySvc<T> {
                         type Response = super::GetKeyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::GetKeyRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetKeyRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as KeyService>::get_key(&inner, request).await };
+                            let fut = async move {
+                                <T as KeyService>::get_key(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -5871,8 +7240,14 @@ pub mod key_service_server {
                         let method = GetKeySvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -5881,12 +7256,23 @@ pub mod key_service_server {
                 "/tally.v1.KeyService/ListKeys" => {
                     #[allow(non_camel_case_types)]
                     struct ListKeysSvc<T: KeyService>(pub Arc<T>);
-                    impl<T: KeyService> tonic::server::UnaryService<super::ListKeysRequest> for ListKeysSvc<T> {
+                    impl<
+                        T: KeyService,
+                    > tonic::server::UnaryService<super::ListKeysRequest>
+                    for ListKeysSvc<T> {
                         type Response = super::ListKeysResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ListKeysRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListKeysRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as KeyService>::list_keys(&inner, request).await };
+                            let fut = async move {
+                                <T as KeyService>::list_keys(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -5899,8 +7285,14 @@ pub mod key_service_server {
                         let method = ListKeysSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -5909,12 +7301,23 @@ pub mod key_service_server {
                 "/tally.v1.KeyService/DeriveKey" => {
                     #[allow(non_camel_case_types)]
                     struct DeriveKeySvc<T: KeyService>(pub Arc<T>);
-                    impl<T: KeyService> tonic::server::UnaryService<super::DeriveKeyRequest> for DeriveKeySvc<T> {
+                    impl<
+                        T: KeyService,
+                    > tonic::server::UnaryService<super::DeriveKeyRequest>
+                    for DeriveKeySvc<T> {
                         type Response = super::DeriveKeyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::DeriveKeyRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeriveKeyRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as KeyService>::derive_key(&inner, request).await };
+                            let fut = async move {
+                                <T as KeyService>::derive_key(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -5927,8 +7330,14 @@ pub mod key_service_server {
                         let method = DeriveKeySvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -5937,12 +7346,23 @@ pub mod key_service_server {
                 "/tally.v1.KeyService/ChangeShares" => {
                     #[allow(non_camel_case_types)]
                     struct ChangeSharesSvc<T: KeyService>(pub Arc<T>);
-                    impl<T: KeyService> tonic::server::UnaryService<super::ChangeSharesRequest> for ChangeSharesSvc<T> {
+                    impl<
+                        T: KeyService,
+                    > tonic::server::UnaryService<super::ChangeSharesRequest>
+                    for ChangeSharesSvc<T> {
                         type Response = super::ChangeSharesResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ChangeSharesRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ChangeSharesRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as KeyService>::change_shares(&inner, request).await };
+                            let fut = async move {
+                                <T as KeyService>::change_shares(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -5955,8 +7375,14 @@ pub mod key_service_server {
                         let method = ChangeSharesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -5965,12 +7391,23 @@ pub mod key_service_server {
                 "/tally.v1.KeyService/RetireKey" => {
                     #[allow(non_camel_case_types)]
                     struct RetireKeySvc<T: KeyService>(pub Arc<T>);
-                    impl<T: KeyService> tonic::server::UnaryService<super::RetireKeyRequest> for RetireKeySvc<T> {
+                    impl<
+                        T: KeyService,
+                    > tonic::server::UnaryService<super::RetireKeyRequest>
+                    for RetireKeySvc<T> {
                         type Response = super::RetireKeyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::RetireKeyRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RetireKeyRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as KeyService>::retire_key(&inner, request).await };
+                            let fut = async move {
+                                <T as KeyService>::retire_key(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -5983,8 +7420,14 @@ pub mod key_service_server {
                         let method = RetireKeySvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -5993,12 +7436,23 @@ pub mod key_service_server {
                 "/tally.v1.KeyService/DestroyKey" => {
                     #[allow(non_camel_case_types)]
                     struct DestroyKeySvc<T: KeyService>(pub Arc<T>);
-                    impl<T: KeyService> tonic::server::UnaryService<super::DestroyKeyRequest> for DestroyKeySvc<T> {
+                    impl<
+                        T: KeyService,
+                    > tonic::server::UnaryService<super::DestroyKeyRequest>
+                    for DestroyKeySvc<T> {
                         type Response = super::DestroyKeyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::DestroyKeyRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DestroyKeyRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as KeyService>::destroy_key(&inner, request).await };
+                            let fut = async move {
+                                <T as KeyService>::destroy_key(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -6011,20 +7465,38 @@ pub mod key_service_server {
                         let method = DestroyKeySvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -6136,9 +7608,15 @@ pub struct Taken {
 }
 /// Generated client implementations.
 pub mod limit_service_client {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
-    use tonic::codegen::http::Uri;
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Reports the usage of each velocity limit, according to one node's records. The report is informational: the nodes'
     /// votes decide whether a request fits.
     #[derive(Debug, Clone)]
@@ -6171,16 +7649,22 @@ pub mod limit_service_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> LimitServiceClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> LimitServiceClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             LimitServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -6219,22 +7703,38 @@ pub mod limit_service_client {
         pub async fn get_limits(
             &mut self,
             request: impl tonic::IntoRequest<super::GetLimitsRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetLimitsResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::GetLimitsResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.LimitService/GetLimits");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.LimitService/GetLimits",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.LimitService", "GetLimits"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.LimitService", "GetLimits"));
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod limit_service_server {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with LimitServiceServer.
     #[async_trait]
@@ -6243,7 +7743,10 @@ pub mod limit_service_server {
         async fn get_limits(
             &self,
             request: tonic::Request<super::GetLimitsRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetLimitsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::GetLimitsResponse>,
+            tonic::Status,
+        >;
     }
     /// Reports the usage of each velocity limit, according to one node's records. The report is informational: the nodes'
     /// votes decide whether a request fits.
@@ -6268,7 +7771,10 @@ pub mod limit_service_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -6312,7 +7818,10 @@ pub mod limit_service_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -6320,12 +7829,23 @@ pub mod limit_service_server {
                 "/tally.v1.LimitService/GetLimits" => {
                     #[allow(non_camel_case_types)]
                     struct GetLimitsSvc<T: LimitService>(pub Arc<T>);
-                    impl<T: LimitService> tonic::server::UnaryService<super::GetLimitsRequest> for GetLimitsSvc<T> {
+                    impl<
+                        T: LimitService,
+                    > tonic::server::UnaryService<super::GetLimitsRequest>
+                    for GetLimitsSvc<T> {
                         type Response = super::GetLimitsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::GetLimitsRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetLimitsRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as LimitService>::get_limits(&inner, request).await };
+                            let fut = async move {
+                                <T as LimitService>::get_limits(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -6338,20 +7858,38 @@ pub mod limit_service_server {
                         let method = GetLimitsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -6432,9 +7970,15 @@ pub struct Follower {
 }
 /// Generated client implementations.
 pub mod replica_service_client {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
-    use tonic::codegen::http::Uri;
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// The internal protocol between the replicas of one node.
     #[derive(Debug, Clone)]
     pub struct ReplicaServiceClient<T> {
@@ -6466,16 +8010,22 @@ pub mod replica_service_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> ReplicaServiceClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> ReplicaServiceClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             ReplicaServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -6514,22 +8064,38 @@ pub mod replica_service_client {
         pub async fn commit_steps(
             &mut self,
             request: impl tonic::IntoRequest<super::CommitStepsRequest>,
-        ) -> std::result::Result<tonic::Response<super::CommitStepsResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::CommitStepsResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.ReplicaService/CommitSteps");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.ReplicaService/CommitSteps",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.ReplicaService", "CommitSteps"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.ReplicaService", "CommitSteps"));
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod replica_service_server {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ReplicaServiceServer.
     #[async_trait]
@@ -6538,7 +8104,10 @@ pub mod replica_service_server {
         async fn commit_steps(
             &self,
             request: tonic::Request<super::CommitStepsRequest>,
-        ) -> std::result::Result<tonic::Response<super::CommitStepsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CommitStepsResponse>,
+            tonic::Status,
+        >;
     }
     /// The internal protocol between the replicas of one node.
     #[derive(Debug)]
@@ -6562,7 +8131,10 @@ pub mod replica_service_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -6606,7 +8178,10 @@ pub mod replica_service_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -6614,12 +8189,23 @@ pub mod replica_service_server {
                 "/tally.v1.ReplicaService/CommitSteps" => {
                     #[allow(non_camel_case_types)]
                     struct CommitStepsSvc<T: ReplicaService>(pub Arc<T>);
-                    impl<T: ReplicaService> tonic::server::UnaryService<super::CommitStepsRequest> for CommitStepsSvc<T> {
+                    impl<
+                        T: ReplicaService,
+                    > tonic::server::UnaryService<super::CommitStepsRequest>
+                    for CommitStepsSvc<T> {
                         type Response = super::CommitStepsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::CommitStepsRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CommitStepsRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as ReplicaService>::commit_steps(&inner, request).await };
+                            let fut = async move {
+                                <T as ReplicaService>::commit_steps(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -6632,20 +8218,38 @@ pub mod replica_service_server {
                         let method = CommitStepsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -7149,9 +8753,15 @@ pub struct Ban {
 }
 /// Generated client implementations.
 pub mod node_service_client {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
-    use tonic::codegen::http::Uri;
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Reports the status of the node.
     #[derive(Debug, Clone)]
     pub struct NodeServiceClient<T> {
@@ -7183,16 +8793,22 @@ pub mod node_service_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> NodeServiceClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> NodeServiceClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             NodeServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -7231,67 +8847,113 @@ pub mod node_service_client {
         pub async fn get_status(
             &mut self,
             request: impl tonic::IntoRequest<super::GetStatusRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetStatusResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::GetStatusResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.NodeService/GetStatus");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.NodeService/GetStatus",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.NodeService", "GetStatus"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.NodeService", "GetStatus"));
             self.inner.unary(req, path, codec).await
         }
         /// Lists the other nodes, as this node sees them.
         pub async fn list_peers(
             &mut self,
             request: impl tonic::IntoRequest<super::ListPeersRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListPeersResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ListPeersResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.NodeService/ListPeers");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.NodeService/ListPeers",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.NodeService", "ListPeers"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.NodeService", "ListPeers"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns the status of this node's backups.
         pub async fn get_backups(
             &mut self,
             request: impl tonic::IntoRequest<super::GetBackupsRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetBackupsResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::GetBackupsResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.NodeService/GetBackups");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.NodeService/GetBackups",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.NodeService", "GetBackups"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.NodeService", "GetBackups"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns the status of this node's audit log archive. Only auditors may call it.
         pub async fn get_archive(
             &mut self,
             request: impl tonic::IntoRequest<super::GetArchiveRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetArchiveResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::GetArchiveResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.NodeService/GetArchive");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.NodeService/GetArchive",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.NodeService", "GetArchive"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.NodeService", "GetArchive"));
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod node_service_server {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with NodeServiceServer.
     #[async_trait]
@@ -7300,22 +8962,34 @@ pub mod node_service_server {
         async fn get_status(
             &self,
             request: tonic::Request<super::GetStatusRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetStatusResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::GetStatusResponse>,
+            tonic::Status,
+        >;
         /// Lists the other nodes, as this node sees them.
         async fn list_peers(
             &self,
             request: tonic::Request<super::ListPeersRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListPeersResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListPeersResponse>,
+            tonic::Status,
+        >;
         /// Returns the status of this node's backups.
         async fn get_backups(
             &self,
             request: tonic::Request<super::GetBackupsRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetBackupsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::GetBackupsResponse>,
+            tonic::Status,
+        >;
         /// Returns the status of this node's audit log archive. Only auditors may call it.
         async fn get_archive(
             &self,
             request: tonic::Request<super::GetArchiveRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetArchiveResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::GetArchiveResponse>,
+            tonic::Status,
+        >;
     }
     /// Reports the status of the node.
     #[derive(Debug)]
@@ -7339,7 +9013,10 @@ pub mod node_service_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -7383,7 +9060,10 @@ pub mod node_service_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -7391,12 +9071,23 @@ pub mod node_service_server {
                 "/tally.v1.NodeService/GetStatus" => {
                     #[allow(non_camel_case_types)]
                     struct GetStatusSvc<T: NodeService>(pub Arc<T>);
-                    impl<T: NodeService> tonic::server::UnaryService<super::GetStatusRequest> for GetStatusSvc<T> {
+                    impl<
+                        T: NodeService,
+                    > tonic::server::UnaryService<super::GetStatusRequest>
+                    for GetStatusSvc<T> {
                         type Response = super::GetStatusResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::GetStatusRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetStatusRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as NodeService>::get_status(&inner, request).await };
+                            let fut = async move {
+                                <T as NodeService>::get_status(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -7409,8 +9100,14 @@ pub mod node_service_server {
                         let method = GetStatusSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -7419,12 +9116,23 @@ pub mod node_service_server {
                 "/tally.v1.NodeService/ListPeers" => {
                     #[allow(non_camel_case_types)]
                     struct ListPeersSvc<T: NodeService>(pub Arc<T>);
-                    impl<T: NodeService> tonic::server::UnaryService<super::ListPeersRequest> for ListPeersSvc<T> {
+                    impl<
+                        T: NodeService,
+                    > tonic::server::UnaryService<super::ListPeersRequest>
+                    for ListPeersSvc<T> {
                         type Response = super::ListPeersResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ListPeersRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListPeersRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as NodeService>::list_peers(&inner, request).await };
+                            let fut = async move {
+                                <T as NodeService>::list_peers(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -7437,8 +9145,14 @@ pub mod node_service_server {
                         let method = ListPeersSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -7447,12 +9161,23 @@ pub mod node_service_server {
                 "/tally.v1.NodeService/GetBackups" => {
                     #[allow(non_camel_case_types)]
                     struct GetBackupsSvc<T: NodeService>(pub Arc<T>);
-                    impl<T: NodeService> tonic::server::UnaryService<super::GetBackupsRequest> for GetBackupsSvc<T> {
+                    impl<
+                        T: NodeService,
+                    > tonic::server::UnaryService<super::GetBackupsRequest>
+                    for GetBackupsSvc<T> {
                         type Response = super::GetBackupsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::GetBackupsRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetBackupsRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as NodeService>::get_backups(&inner, request).await };
+                            let fut = async move {
+                                <T as NodeService>::get_backups(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -7465,8 +9190,14 @@ pub mod node_service_server {
                         let method = GetBackupsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -7475,12 +9206,23 @@ pub mod node_service_server {
                 "/tally.v1.NodeService/GetArchive" => {
                     #[allow(non_camel_case_types)]
                     struct GetArchiveSvc<T: NodeService>(pub Arc<T>);
-                    impl<T: NodeService> tonic::server::UnaryService<super::GetArchiveRequest> for GetArchiveSvc<T> {
+                    impl<
+                        T: NodeService,
+                    > tonic::server::UnaryService<super::GetArchiveRequest>
+                    for GetArchiveSvc<T> {
                         type Response = super::GetArchiveResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::GetArchiveRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetArchiveRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as NodeService>::get_archive(&inner, request).await };
+                            let fut = async move {
+                                <T as NodeService>::get_archive(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -7493,20 +9235,38 @@ pub mod node_service_server {
                         let method = GetArchiveSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -8283,9 +10043,15 @@ pub struct Activation {
 }
 /// Generated client implementations.
 pub mod peer_service_client {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
-    use tonic::codegen::http::Uri;
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// The internal protocol between nodes. The TLS connection identifies the sender.
     #[derive(Debug, Clone)]
     pub struct PeerServiceClient<T> {
@@ -8317,16 +10083,22 @@ pub mod peer_service_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> PeerServiceClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> PeerServiceClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             PeerServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -8369,56 +10141,93 @@ pub mod peer_service_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/Greet");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/Greet",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "Greet"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "Greet"));
             self.inner.unary(req, path, codec).await
         }
         /// Asks the peer to join a signing session. The peer checks the intent independently before it responds.
         pub async fn propose_sign(
             &mut self,
             request: impl tonic::IntoRequest<super::ProposeSignRequest>,
-        ) -> std::result::Result<tonic::Response<super::ProposeSignResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ProposeSignResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/ProposeSign");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/ProposeSign",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "ProposeSign"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "ProposeSign"));
             self.inner.unary(req, path, codec).await
         }
         /// Asks the peer to compute presignatures for requests that the caller will lead.
         pub async fn presign(
             &mut self,
             request: impl tonic::IntoRequest<super::PresignRequest>,
-        ) -> std::result::Result<tonic::Response<super::PresignResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::PresignResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/Presign");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/Presign",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "Presign"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "Presign"));
             self.inner.unary(req, path, codec).await
         }
         /// Asks the peer to join a key generation. The peer checks the intent independently before it responds.
         pub async fn propose_key(
             &mut self,
             request: impl tonic::IntoRequest<super::ProposeKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::ProposeKeyResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ProposeKeyResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/ProposeKey");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/ProposeKey",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "ProposeKey"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "ProposeKey"));
             self.inner.unary(req, path, codec).await
         }
         /// Asks a voter outside the signing set for its vote, because a velocity limit applies. The home node of an HSM key,
@@ -8430,9 +10239,15 @@ pub mod peer_service_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/Vote");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/Vote",
+            );
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "Vote"));
             self.inner.unary(req, path, codec).await
@@ -8441,15 +10256,25 @@ pub mod peer_service_client {
         pub async fn exchange_partials(
             &mut self,
             request: impl tonic::IntoRequest<super::ExchangePartialsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ExchangePartialsResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ExchangePartialsResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/ExchangePartials");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/ExchangePartials",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "ExchangePartials"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "ExchangePartials"));
             self.inner.unary(req, path, codec).await
         }
         /// Announces that the caller is about to reserve budget in the peer's partition of a limit bucket. For the next few
@@ -8457,45 +10282,75 @@ pub mod peer_service_client {
         pub async fn check_reservations(
             &mut self,
             request: impl tonic::IntoRequest<super::CheckReservationsRequest>,
-        ) -> std::result::Result<tonic::Response<super::CheckReservationsResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::CheckReservationsResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/CheckReservations");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/CheckReservations",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "CheckReservations"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "CheckReservations"));
             self.inner.unary(req, path, codec).await
         }
         /// Delivers one protocol message of a session.
         pub async fn deliver(
             &mut self,
             request: impl tonic::IntoRequest<super::DeliverRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeliverResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::DeliverResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/Deliver");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/Deliver",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "Deliver"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "Deliver"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns the peer's attempts at a request, and asks it to abandon those for which it has released nothing.
         pub async fn recover(
             &mut self,
             request: impl tonic::IntoRequest<super::RecoverRequest>,
-        ) -> std::result::Result<tonic::Response<super::RecoverResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::RecoverResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/Recover");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/Recover",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "Recover"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "Recover"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns whether a request is signed, as far as the peer knows. A leader asks before it denies the request. The call
@@ -8503,30 +10358,50 @@ pub mod peer_service_client {
         pub async fn read_outcome(
             &mut self,
             request: impl tonic::IntoRequest<super::ReadOutcomeRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReadOutcomeResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ReadOutcomeResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/ReadOutcome");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/ReadOutcome",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "ReadOutcome"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "ReadOutcome"));
             self.inner.unary(req, path, codec).await
         }
         /// Announces the result of a completed request.
         pub async fn complete(
             &mut self,
             request: impl tonic::IntoRequest<super::CompleteRequest>,
-        ) -> std::result::Result<tonic::Response<super::CompleteResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::CompleteResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/Complete");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/Complete",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "Complete"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "Complete"));
             self.inner.unary(req, path, codec).await
         }
         /// Works like Complete, for a peer that took part in a one-call signature. The peer responds as soon as it has the
@@ -8534,45 +10409,75 @@ pub mod peer_service_client {
         pub async fn hand_result(
             &mut self,
             request: impl tonic::IntoRequest<super::CompleteRequest>,
-        ) -> std::result::Result<tonic::Response<super::CompleteResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::CompleteResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/HandResult");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/HandResult",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "HandResult"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "HandResult"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns the quorum certificate of a key, if the peer has it.
         pub async fn fetch_key(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::FetchKeyResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::FetchKeyResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/FetchKey");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/FetchKey",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "FetchKey"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "FetchKey"));
             self.inner.unary(req, path, codec).await
         }
         /// Asks the peer to certify the name of a key in the caller's HSM, or announces that a majority has certified it.
         pub async fn announce_key(
             &mut self,
             request: impl tonic::IntoRequest<super::AnnounceKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::AnnounceKeyResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::AnnounceKeyResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/AnnounceKey");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/AnnounceKey",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "AnnounceKey"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "AnnounceKey"));
             self.inner.unary(req, path, codec).await
         }
         /// Announces a freeze imposed by any node, or the votes that lift freezes. The peer writes the announcement to disk
@@ -8580,45 +10485,75 @@ pub mod peer_service_client {
         pub async fn announce_freeze(
             &mut self,
             request: impl tonic::IntoRequest<super::AnnounceFreezeRequest>,
-        ) -> std::result::Result<tonic::Response<super::AnnounceFreezeResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::AnnounceFreezeResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/AnnounceFreeze");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/AnnounceFreeze",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "AnnounceFreeze"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "AnnounceFreeze"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns the freezes in force at the peer, so that a node can catch up after being unreachable.
         pub async fn fetch_freezes(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchFreezesRequest>,
-        ) -> std::result::Result<tonic::Response<super::FetchFreezesResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::FetchFreezesResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/FetchFreezes");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/FetchFreezes",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "FetchFreezes"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "FetchFreezes"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns the keys, KEKs and token domains that some nodes can use on their own, according to the peer's records.
         pub async fn fetch_unstopped(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchUnstoppedRequest>,
-        ) -> std::result::Result<tonic::Response<super::FetchUnstoppedResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::FetchUnstoppedResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/FetchUnstopped");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/FetchUnstopped",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "FetchUnstopped"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "FetchUnstopped"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns one page of state sync data for a new machine. The peer responds only once its active bundle lists that
@@ -8626,45 +10561,75 @@ pub mod peer_service_client {
         pub async fn hand_over(
             &mut self,
             request: impl tonic::IntoRequest<super::HandOverRequest>,
-        ) -> std::result::Result<tonic::Response<super::HandOverResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::HandOverResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/HandOver");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/HandOver",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "HandOver"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "HandOver"));
             self.inner.unary(req, path, codec).await
         }
         /// Asks for the peer's vote to lift freezes. The peer checks the intent independently before it responds.
         pub async fn propose_unfreeze(
             &mut self,
             request: impl tonic::IntoRequest<super::ProposeUnfreezeRequest>,
-        ) -> std::result::Result<tonic::Response<super::ProposeUnfreezeResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ProposeUnfreezeResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/ProposeUnfreeze");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/ProposeUnfreeze",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "ProposeUnfreeze"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "ProposeUnfreeze"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns the state of a key's epochs at the peer.
         pub async fn fetch_epoch(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchEpochRequest>,
-        ) -> std::result::Result<tonic::Response<super::FetchEpochResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::FetchEpochResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/FetchEpoch");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/FetchEpoch",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "FetchEpoch"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "FetchEpoch"));
             self.inner.unary(req, path, codec).await
         }
         /// Asks the peer to join a session that creates new shares. The peer checks the intent independently, both here and in
@@ -8672,75 +10637,125 @@ pub mod peer_service_client {
         pub async fn propose_shares(
             &mut self,
             request: impl tonic::IntoRequest<super::ProposeSharesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ProposeSharesResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ProposeSharesResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/ProposeShares");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/ProposeShares",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "ProposeShares"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "ProposeShares"));
             self.inner.unary(req, path, codec).await
         }
         /// Asks for the peer's vote for prepared shares.
         pub async fn propose_epoch(
             &mut self,
             request: impl tonic::IntoRequest<super::ProposeEpochRequest>,
-        ) -> std::result::Result<tonic::Response<super::ProposeEpochResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ProposeEpochResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/ProposeEpoch");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/ProposeEpoch",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "ProposeEpoch"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "ProposeEpoch"));
             self.inner.unary(req, path, codec).await
         }
         /// Announces a certified epoch. The peer switches to it and erases its old share before it responds.
         pub async fn announce_epoch(
             &mut self,
             request: impl tonic::IntoRequest<super::AnnounceEpochRequest>,
-        ) -> std::result::Result<tonic::Response<super::AnnounceEpochResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::AnnounceEpochResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/AnnounceEpoch");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/AnnounceEpoch",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "AnnounceEpoch"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "AnnounceEpoch"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns the request IDs that a former share holder has recorded as used for a key.
         pub async fn fetch_key_ids(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchKeyIdsRequest>,
-        ) -> std::result::Result<tonic::Response<super::FetchKeyIdsResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::FetchKeyIdsResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/FetchKeyIds");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/FetchKeyIds",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "FetchKeyIds"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "FetchKeyIds"));
             self.inner.unary(req, path, codec).await
         }
         /// Asks for the peer's vote to retire or destroy a key. The peer checks the intent independently before it responds.
         pub async fn propose_key_end(
             &mut self,
             request: impl tonic::IntoRequest<super::ProposeKeyEndRequest>,
-        ) -> std::result::Result<tonic::Response<super::ProposeKeyEndResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ProposeKeyEndResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/ProposeKeyEnd");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/ProposeKeyEnd",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "ProposeKeyEnd"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "ProposeKeyEnd"));
             self.inner.unary(req, path, codec).await
         }
         /// Announces a certified retirement or destruction. The peer stores the quorum certificate and acts on it before it
@@ -8748,15 +10763,25 @@ pub mod peer_service_client {
         pub async fn announce_key_end(
             &mut self,
             request: impl tonic::IntoRequest<super::AnnounceKeyEndRequest>,
-        ) -> std::result::Result<tonic::Response<super::AnnounceKeyEndResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::AnnounceKeyEndResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/AnnounceKeyEnd");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/AnnounceKeyEnd",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "AnnounceKeyEnd"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "AnnounceKeyEnd"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns the last quorum certificate of each retired or destroyed key, so that a node can catch up after being
@@ -8764,15 +10789,25 @@ pub mod peer_service_client {
         pub async fn fetch_key_ends(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchKeyEndsRequest>,
-        ) -> std::result::Result<tonic::Response<super::FetchKeyEndsResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::FetchKeyEndsResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/FetchKeyEnds");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/FetchKeyEnds",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "FetchKeyEnds"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "FetchKeyEnds"));
             self.inner.unary(req, path, codec).await
         }
         /// Announces a request that is pending approval, with its approvals and rejections. The peer writes them to disk
@@ -8780,15 +10815,25 @@ pub mod peer_service_client {
         pub async fn announce_approval(
             &mut self,
             request: impl tonic::IntoRequest<super::AnnounceApprovalRequest>,
-        ) -> std::result::Result<tonic::Response<super::AnnounceApprovalResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::AnnounceApprovalResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/AnnounceApproval");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/AnnounceApproval",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "AnnounceApproval"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "AnnounceApproval"));
             self.inner.unary(req, path, codec).await
         }
         /// Announces a proposed bundle. The peer fetches the bundle if it does not have it. The response has the peer's vote
@@ -8796,45 +10841,75 @@ pub mod peer_service_client {
         pub async fn tell_bundle(
             &mut self,
             request: impl tonic::IntoRequest<super::TellBundleRequest>,
-        ) -> std::result::Result<tonic::Response<super::TellBundleResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::TellBundleResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/TellBundle");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/TellBundle",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "TellBundle"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "TellBundle"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns one chunk of a signed bundle.
         pub async fn fetch_bundle(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchBundleRequest>,
-        ) -> std::result::Result<tonic::Response<super::FetchBundleResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::FetchBundleResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/FetchBundle");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/FetchBundle",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "FetchBundle"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "FetchBundle"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns chunks of the detached content of an intent that the peer has sent.
         pub async fn fetch_content(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchContentRequest>,
-        ) -> std::result::Result<tonic::Response<super::FetchContentResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::FetchContentResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/FetchContent");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/FetchContent",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "FetchContent"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "FetchContent"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns the activations that followed a given bundle, in order, so that a node can catch up after being
@@ -8842,30 +10917,50 @@ pub mod peer_service_client {
         pub async fn fetch_activations(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchActivationsRequest>,
-        ) -> std::result::Result<tonic::Response<super::FetchActivationsResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::FetchActivationsResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/FetchActivations");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/FetchActivations",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "FetchActivations"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "FetchActivations"));
             self.inner.unary(req, path, codec).await
         }
         /// Lists the keys of which the peer holds shares, and whether it can decrypt each share.
         pub async fn fetch_shares(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchSharesRequest>,
-        ) -> std::result::Result<tonic::Response<super::FetchSharesResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::FetchSharesResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/FetchShares");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/FetchShares",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "FetchShares"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "FetchShares"));
             self.inner.unary(req, path, codec).await
         }
         /// Carries the calls that signatures need, many in each message. The peer checks and answers each call as if it had
@@ -8873,23 +10968,38 @@ pub mod peer_service_client {
         pub async fn multiplex(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::MultiplexRequest>,
-        ) -> std::result::Result<tonic::Response<tonic::codec::Streaming<super::MultiplexResponse>>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::MultiplexResponse>>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PeerService/Multiplex");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PeerService/Multiplex",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PeerService", "Multiplex"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PeerService", "Multiplex"));
             self.inner.streaming(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod peer_service_server {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with PeerServiceServer.
     #[async_trait]
@@ -8903,7 +11013,10 @@ pub mod peer_service_server {
         async fn propose_sign(
             &self,
             request: tonic::Request<super::ProposeSignRequest>,
-        ) -> std::result::Result<tonic::Response<super::ProposeSignResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ProposeSignResponse>,
+            tonic::Status,
+        >;
         /// Asks the peer to compute presignatures for requests that the caller will lead.
         async fn presign(
             &self,
@@ -8913,7 +11026,10 @@ pub mod peer_service_server {
         async fn propose_key(
             &self,
             request: tonic::Request<super::ProposeKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::ProposeKeyResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ProposeKeyResponse>,
+            tonic::Status,
+        >;
         /// Asks a voter outside the signing set for its vote, because a velocity limit applies. The home node of an HSM key,
         /// which acts alone, also uses this call. The voter checks the intent independently before it responds.
         async fn vote(
@@ -8924,13 +11040,19 @@ pub mod peer_service_server {
         async fn exchange_partials(
             &self,
             request: tonic::Request<super::ExchangePartialsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ExchangePartialsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ExchangePartialsResponse>,
+            tonic::Status,
+        >;
         /// Announces that the caller is about to reserve budget in the peer's partition of a limit bucket. For the next few
         /// seconds, the peer reserves budget in that bucket only after its signers have agreed.
         async fn check_reservations(
             &self,
             request: tonic::Request<super::CheckReservationsRequest>,
-        ) -> std::result::Result<tonic::Response<super::CheckReservationsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CheckReservationsResponse>,
+            tonic::Status,
+        >;
         /// Delivers one protocol message of a session.
         async fn deliver(
             &self,
@@ -8946,133 +11068,207 @@ pub mod peer_service_server {
         async fn read_outcome(
             &self,
             request: tonic::Request<super::ReadOutcomeRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReadOutcomeResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ReadOutcomeResponse>,
+            tonic::Status,
+        >;
         /// Announces the result of a completed request.
         async fn complete(
             &self,
             request: tonic::Request<super::CompleteRequest>,
-        ) -> std::result::Result<tonic::Response<super::CompleteResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CompleteResponse>,
+            tonic::Status,
+        >;
         /// Works like Complete, for a peer that took part in a one-call signature. The peer responds as soon as it has the
         /// message.
         async fn hand_result(
             &self,
             request: tonic::Request<super::CompleteRequest>,
-        ) -> std::result::Result<tonic::Response<super::CompleteResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CompleteResponse>,
+            tonic::Status,
+        >;
         /// Returns the quorum certificate of a key, if the peer has it.
         async fn fetch_key(
             &self,
             request: tonic::Request<super::FetchKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::FetchKeyResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::FetchKeyResponse>,
+            tonic::Status,
+        >;
         /// Asks the peer to certify the name of a key in the caller's HSM, or announces that a majority has certified it.
         async fn announce_key(
             &self,
             request: tonic::Request<super::AnnounceKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::AnnounceKeyResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::AnnounceKeyResponse>,
+            tonic::Status,
+        >;
         /// Announces a freeze imposed by any node, or the votes that lift freezes. The peer writes the announcement to disk
         /// before it responds.
         async fn announce_freeze(
             &self,
             request: tonic::Request<super::AnnounceFreezeRequest>,
-        ) -> std::result::Result<tonic::Response<super::AnnounceFreezeResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::AnnounceFreezeResponse>,
+            tonic::Status,
+        >;
         /// Returns the freezes in force at the peer, so that a node can catch up after being unreachable.
         async fn fetch_freezes(
             &self,
             request: tonic::Request<super::FetchFreezesRequest>,
-        ) -> std::result::Result<tonic::Response<super::FetchFreezesResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::FetchFreezesResponse>,
+            tonic::Status,
+        >;
         /// Returns the keys, KEKs and token domains that some nodes can use on their own, according to the peer's records.
         async fn fetch_unstopped(
             &self,
             request: tonic::Request<super::FetchUnstoppedRequest>,
-        ) -> std::result::Result<tonic::Response<super::FetchUnstoppedResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::FetchUnstoppedResponse>,
+            tonic::Status,
+        >;
         /// Returns one page of state sync data for a new machine. The peer responds only once its active bundle lists that
         /// machine.
         async fn hand_over(
             &self,
             request: tonic::Request<super::HandOverRequest>,
-        ) -> std::result::Result<tonic::Response<super::HandOverResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::HandOverResponse>,
+            tonic::Status,
+        >;
         /// Asks for the peer's vote to lift freezes. The peer checks the intent independently before it responds.
         async fn propose_unfreeze(
             &self,
             request: tonic::Request<super::ProposeUnfreezeRequest>,
-        ) -> std::result::Result<tonic::Response<super::ProposeUnfreezeResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ProposeUnfreezeResponse>,
+            tonic::Status,
+        >;
         /// Returns the state of a key's epochs at the peer.
         async fn fetch_epoch(
             &self,
             request: tonic::Request<super::FetchEpochRequest>,
-        ) -> std::result::Result<tonic::Response<super::FetchEpochResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::FetchEpochResponse>,
+            tonic::Status,
+        >;
         /// Asks the peer to join a session that creates new shares. The peer checks the intent independently, both here and in
         /// ProposeEpoch.
         async fn propose_shares(
             &self,
             request: tonic::Request<super::ProposeSharesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ProposeSharesResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ProposeSharesResponse>,
+            tonic::Status,
+        >;
         /// Asks for the peer's vote for prepared shares.
         async fn propose_epoch(
             &self,
             request: tonic::Request<super::ProposeEpochRequest>,
-        ) -> std::result::Result<tonic::Response<super::ProposeEpochResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ProposeEpochResponse>,
+            tonic::Status,
+        >;
         /// Announces a certified epoch. The peer switches to it and erases its old share before it responds.
         async fn announce_epoch(
             &self,
             request: tonic::Request<super::AnnounceEpochRequest>,
-        ) -> std::result::Result<tonic::Response<super::AnnounceEpochResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::AnnounceEpochResponse>,
+            tonic::Status,
+        >;
         /// Returns the request IDs that a former share holder has recorded as used for a key.
         async fn fetch_key_ids(
             &self,
             request: tonic::Request<super::FetchKeyIdsRequest>,
-        ) -> std::result::Result<tonic::Response<super::FetchKeyIdsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::FetchKeyIdsResponse>,
+            tonic::Status,
+        >;
         /// Asks for the peer's vote to retire or destroy a key. The peer checks the intent independently before it responds.
         async fn propose_key_end(
             &self,
             request: tonic::Request<super::ProposeKeyEndRequest>,
-        ) -> std::result::Result<tonic::Response<super::ProposeKeyEndResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ProposeKeyEndResponse>,
+            tonic::Status,
+        >;
         /// Announces a certified retirement or destruction. The peer stores the quorum certificate and acts on it before it
         /// responds.
         async fn announce_key_end(
             &self,
             request: tonic::Request<super::AnnounceKeyEndRequest>,
-        ) -> std::result::Result<tonic::Response<super::AnnounceKeyEndResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::AnnounceKeyEndResponse>,
+            tonic::Status,
+        >;
         /// Returns the last quorum certificate of each retired or destroyed key, so that a node can catch up after being
         /// unreachable.
         async fn fetch_key_ends(
             &self,
             request: tonic::Request<super::FetchKeyEndsRequest>,
-        ) -> std::result::Result<tonic::Response<super::FetchKeyEndsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::FetchKeyEndsResponse>,
+            tonic::Status,
+        >;
         /// Announces a request that is pending approval, with its approvals and rejections. The peer writes them to disk
         /// before it responds.
         async fn announce_approval(
             &self,
             request: tonic::Request<super::AnnounceApprovalRequest>,
-        ) -> std::result::Result<tonic::Response<super::AnnounceApprovalResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::AnnounceApprovalResponse>,
+            tonic::Status,
+        >;
         /// Announces a proposed bundle. The peer fetches the bundle if it does not have it. The response has the peer's vote
         /// if it is ready to vote.
         async fn tell_bundle(
             &self,
             request: tonic::Request<super::TellBundleRequest>,
-        ) -> std::result::Result<tonic::Response<super::TellBundleResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::TellBundleResponse>,
+            tonic::Status,
+        >;
         /// Returns one chunk of a signed bundle.
         async fn fetch_bundle(
             &self,
             request: tonic::Request<super::FetchBundleRequest>,
-        ) -> std::result::Result<tonic::Response<super::FetchBundleResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::FetchBundleResponse>,
+            tonic::Status,
+        >;
         /// Returns chunks of the detached content of an intent that the peer has sent.
         async fn fetch_content(
             &self,
             request: tonic::Request<super::FetchContentRequest>,
-        ) -> std::result::Result<tonic::Response<super::FetchContentResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::FetchContentResponse>,
+            tonic::Status,
+        >;
         /// Returns the activations that followed a given bundle, in order, so that a node can catch up after being
         /// unreachable.
         async fn fetch_activations(
             &self,
             request: tonic::Request<super::FetchActivationsRequest>,
-        ) -> std::result::Result<tonic::Response<super::FetchActivationsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::FetchActivationsResponse>,
+            tonic::Status,
+        >;
         /// Lists the keys of which the peer holds shares, and whether it can decrypt each share.
         async fn fetch_shares(
             &self,
             request: tonic::Request<super::FetchSharesRequest>,
-        ) -> std::result::Result<tonic::Response<super::FetchSharesResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::FetchSharesResponse>,
+            tonic::Status,
+        >;
         /// Server streaming response type for the Multiplex method.
-        type MultiplexStream: tonic::codegen::tokio_stream::Stream<Item = std::result::Result<super::MultiplexResponse, tonic::Status>>
+        type MultiplexStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::MultiplexResponse, tonic::Status>,
+            >
             + std::marker::Send
             + 'static;
         /// Carries the calls that signatures need, many in each message. The peer checks and answers each call as if it had
@@ -9104,7 +11300,10 @@ pub mod peer_service_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -9148,7 +11347,10 @@ pub mod peer_service_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -9156,12 +11358,21 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/Greet" => {
                     #[allow(non_camel_case_types)]
                     struct GreetSvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::GreetRequest> for GreetSvc<T> {
+                    impl<T: PeerService> tonic::server::UnaryService<super::GreetRequest>
+                    for GreetSvc<T> {
                         type Response = super::GreetResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::GreetRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GreetRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::greet(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::greet(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -9174,8 +11385,14 @@ pub mod peer_service_server {
                         let method = GreetSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9184,12 +11401,23 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/ProposeSign" => {
                     #[allow(non_camel_case_types)]
                     struct ProposeSignSvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::ProposeSignRequest> for ProposeSignSvc<T> {
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::ProposeSignRequest>
+                    for ProposeSignSvc<T> {
                         type Response = super::ProposeSignResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ProposeSignRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ProposeSignRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::propose_sign(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::propose_sign(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -9202,8 +11430,14 @@ pub mod peer_service_server {
                         let method = ProposeSignSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9212,12 +11446,23 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/Presign" => {
                     #[allow(non_camel_case_types)]
                     struct PresignSvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::PresignRequest> for PresignSvc<T> {
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::PresignRequest>
+                    for PresignSvc<T> {
                         type Response = super::PresignResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::PresignRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PresignRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::presign(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::presign(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -9230,8 +11475,14 @@ pub mod peer_service_server {
                         let method = PresignSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9240,12 +11491,23 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/ProposeKey" => {
                     #[allow(non_camel_case_types)]
                     struct ProposeKeySvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::ProposeKeyRequest> for ProposeKeySvc<T> {
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::ProposeKeyRequest>
+                    for ProposeKeySvc<T> {
                         type Response = super::ProposeKeyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ProposeKeyRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ProposeKeyRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::propose_key(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::propose_key(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -9258,8 +11520,14 @@ pub mod peer_service_server {
                         let method = ProposeKeySvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9268,12 +11536,21 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/Vote" => {
                     #[allow(non_camel_case_types)]
                     struct VoteSvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::VoteRequest> for VoteSvc<T> {
+                    impl<T: PeerService> tonic::server::UnaryService<super::VoteRequest>
+                    for VoteSvc<T> {
                         type Response = super::VoteResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::VoteRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::VoteRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::vote(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::vote(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -9286,8 +11563,14 @@ pub mod peer_service_server {
                         let method = VoteSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9296,12 +11579,23 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/ExchangePartials" => {
                     #[allow(non_camel_case_types)]
                     struct ExchangePartialsSvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::ExchangePartialsRequest> for ExchangePartialsSvc<T> {
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::ExchangePartialsRequest>
+                    for ExchangePartialsSvc<T> {
                         type Response = super::ExchangePartialsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ExchangePartialsRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ExchangePartialsRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::exchange_partials(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::exchange_partials(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -9314,8 +11608,14 @@ pub mod peer_service_server {
                         let method = ExchangePartialsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9324,12 +11624,24 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/CheckReservations" => {
                     #[allow(non_camel_case_types)]
                     struct CheckReservationsSvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::CheckReservationsRequest> for CheckReservationsSvc<T> {
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::CheckReservationsRequest>
+                    for CheckReservationsSvc<T> {
                         type Response = super::CheckReservationsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::CheckReservationsRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CheckReservationsRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::check_reservations(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::check_reservations(&inner, request)
+                                    .await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -9342,8 +11654,14 @@ pub mod peer_service_server {
                         let method = CheckReservationsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9352,12 +11670,23 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/Deliver" => {
                     #[allow(non_camel_case_types)]
                     struct DeliverSvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::DeliverRequest> for DeliverSvc<T> {
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::DeliverRequest>
+                    for DeliverSvc<T> {
                         type Response = super::DeliverResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::DeliverRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeliverRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::deliver(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::deliver(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -9370,8 +11699,14 @@ pub mod peer_service_server {
                         let method = DeliverSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9380,12 +11715,23 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/Recover" => {
                     #[allow(non_camel_case_types)]
                     struct RecoverSvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::RecoverRequest> for RecoverSvc<T> {
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::RecoverRequest>
+                    for RecoverSvc<T> {
                         type Response = super::RecoverResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::RecoverRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RecoverRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::recover(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::recover(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -9398,8 +11744,14 @@ pub mod peer_service_server {
                         let method = RecoverSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9408,12 +11760,23 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/ReadOutcome" => {
                     #[allow(non_camel_case_types)]
                     struct ReadOutcomeSvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::ReadOutcomeRequest> for ReadOutcomeSvc<T> {
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::ReadOutcomeRequest>
+                    for ReadOutcomeSvc<T> {
                         type Response = super::ReadOutcomeResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ReadOutcomeRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadOutcomeRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::read_outcome(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::read_outcome(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -9426,8 +11789,14 @@ pub mod peer_service_server {
                         let method = ReadOutcomeSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9436,12 +11805,23 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/Complete" => {
                     #[allow(non_camel_case_types)]
                     struct CompleteSvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::CompleteRequest> for CompleteSvc<T> {
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::CompleteRequest>
+                    for CompleteSvc<T> {
                         type Response = super::CompleteResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::CompleteRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CompleteRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::complete(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::complete(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -9454,8 +11834,14 @@ pub mod peer_service_server {
                         let method = CompleteSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9464,12 +11850,23 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/HandResult" => {
                     #[allow(non_camel_case_types)]
                     struct HandResultSvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::CompleteRequest> for HandResultSvc<T> {
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::CompleteRequest>
+                    for HandResultSvc<T> {
                         type Response = super::CompleteResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::CompleteRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CompleteRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::hand_result(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::hand_result(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -9482,8 +11879,14 @@ pub mod peer_service_server {
                         let method = HandResultSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9492,12 +11895,23 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/FetchKey" => {
                     #[allow(non_camel_case_types)]
                     struct FetchKeySvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::FetchKeyRequest> for FetchKeySvc<T> {
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::FetchKeyRequest>
+                    for FetchKeySvc<T> {
                         type Response = super::FetchKeyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::FetchKeyRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FetchKeyRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::fetch_key(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::fetch_key(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -9510,8 +11924,14 @@ pub mod peer_service_server {
                         let method = FetchKeySvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9520,12 +11940,23 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/AnnounceKey" => {
                     #[allow(non_camel_case_types)]
                     struct AnnounceKeySvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::AnnounceKeyRequest> for AnnounceKeySvc<T> {
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::AnnounceKeyRequest>
+                    for AnnounceKeySvc<T> {
                         type Response = super::AnnounceKeyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::AnnounceKeyRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AnnounceKeyRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::announce_key(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::announce_key(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -9538,8 +11969,14 @@ pub mod peer_service_server {
                         let method = AnnounceKeySvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9548,12 +11985,23 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/AnnounceFreeze" => {
                     #[allow(non_camel_case_types)]
                     struct AnnounceFreezeSvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::AnnounceFreezeRequest> for AnnounceFreezeSvc<T> {
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::AnnounceFreezeRequest>
+                    for AnnounceFreezeSvc<T> {
                         type Response = super::AnnounceFreezeResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::AnnounceFreezeRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AnnounceFreezeRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::announce_freeze(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::announce_freeze(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -9566,8 +12014,14 @@ pub mod peer_service_server {
                         let method = AnnounceFreezeSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9576,12 +12030,23 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/FetchFreezes" => {
                     #[allow(non_camel_case_types)]
                     struct FetchFreezesSvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::FetchFreezesRequest> for FetchFreezesSvc<T> {
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::FetchFreezesRequest>
+                    for FetchFreezesSvc<T> {
                         type Response = super::FetchFreezesResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::FetchFreezesRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FetchFreezesRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::fetch_freezes(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::fetch_freezes(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -9594,8 +12059,14 @@ pub mod peer_service_server {
                         let method = FetchFreezesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9604,12 +12075,23 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/FetchUnstopped" => {
                     #[allow(non_camel_case_types)]
                     struct FetchUnstoppedSvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::FetchUnstoppedRequest> for FetchUnstoppedSvc<T> {
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::FetchUnstoppedRequest>
+                    for FetchUnstoppedSvc<T> {
                         type Response = super::FetchUnstoppedResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::FetchUnstoppedRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FetchUnstoppedRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::fetch_unstopped(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::fetch_unstopped(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -9622,8 +12104,14 @@ pub mod peer_service_server {
                         let method = FetchUnstoppedSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9632,12 +12120,23 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/HandOver" => {
                     #[allow(non_camel_case_types)]
                     struct HandOverSvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::HandOverRequest> for HandOverSvc<T> {
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::HandOverRequest>
+                    for HandOverSvc<T> {
                         type Response = super::HandOverResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::HandOverRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::HandOverRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::hand_over(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::hand_over(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -9650,8 +12149,14 @@ pub mod peer_service_server {
                         let method = HandOverSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9660,12 +12165,23 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/ProposeUnfreeze" => {
                     #[allow(non_camel_case_types)]
                     struct ProposeUnfreezeSvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::ProposeUnfreezeRequest> for ProposeUnfreezeSvc<T> {
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::ProposeUnfreezeRequest>
+                    for ProposeUnfreezeSvc<T> {
                         type Response = super::ProposeUnfreezeResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ProposeUnfreezeRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ProposeUnfreezeRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::propose_unfreeze(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::propose_unfreeze(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -9678,8 +12194,14 @@ pub mod peer_service_server {
                         let method = ProposeUnfreezeSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9688,12 +12210,23 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/FetchEpoch" => {
                     #[allow(non_camel_case_types)]
                     struct FetchEpochSvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::FetchEpochRequest> for FetchEpochSvc<T> {
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::FetchEpochRequest>
+                    for FetchEpochSvc<T> {
                         type Response = super::FetchEpochResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::FetchEpochRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FetchEpochRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::fetch_epoch(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::fetch_epoch(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -9706,8 +12239,14 @@ pub mod peer_service_server {
                         let method = FetchEpochSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9716,12 +12255,23 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/ProposeShares" => {
                     #[allow(non_camel_case_types)]
                     struct ProposeSharesSvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::ProposeSharesRequest> for ProposeSharesSvc<T> {
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::ProposeSharesRequest>
+                    for ProposeSharesSvc<T> {
                         type Response = super::ProposeSharesResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ProposeSharesRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ProposeSharesRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::propose_shares(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::propose_shares(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -9734,8 +12284,14 @@ pub mod peer_service_server {
                         let method = ProposeSharesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9744,12 +12300,23 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/ProposeEpoch" => {
                     #[allow(non_camel_case_types)]
                     struct ProposeEpochSvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::ProposeEpochRequest> for ProposeEpochSvc<T> {
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::ProposeEpochRequest>
+                    for ProposeEpochSvc<T> {
                         type Response = super::ProposeEpochResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ProposeEpochRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ProposeEpochRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::propose_epoch(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::propose_epoch(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -9762,8 +12329,14 @@ pub mod peer_service_server {
                         let method = ProposeEpochSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9772,12 +12345,23 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/AnnounceEpoch" => {
                     #[allow(non_camel_case_types)]
                     struct AnnounceEpochSvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::AnnounceEpochRequest> for AnnounceEpochSvc<T> {
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::AnnounceEpochRequest>
+                    for AnnounceEpochSvc<T> {
                         type Response = super::AnnounceEpochResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::AnnounceEpochRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AnnounceEpochRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::announce_epoch(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::announce_epoch(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -9790,8 +12374,14 @@ pub mod peer_service_server {
                         let method = AnnounceEpochSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9800,12 +12390,23 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/FetchKeyIds" => {
                     #[allow(non_camel_case_types)]
                     struct FetchKeyIdsSvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::FetchKeyIdsRequest> for FetchKeyIdsSvc<T> {
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::FetchKeyIdsRequest>
+                    for FetchKeyIdsSvc<T> {
                         type Response = super::FetchKeyIdsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::FetchKeyIdsRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FetchKeyIdsRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::fetch_key_ids(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::fetch_key_ids(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -9818,8 +12419,14 @@ pub mod peer_service_server {
                         let method = FetchKeyIdsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9828,12 +12435,23 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/ProposeKeyEnd" => {
                     #[allow(non_camel_case_types)]
                     struct ProposeKeyEndSvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::ProposeKeyEndRequest> for ProposeKeyEndSvc<T> {
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::ProposeKeyEndRequest>
+                    for ProposeKeyEndSvc<T> {
                         type Response = super::ProposeKeyEndResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ProposeKeyEndRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ProposeKeyEndRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::propose_key_end(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::propose_key_end(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -9846,8 +12464,14 @@ pub mod peer_service_server {
                         let method = ProposeKeyEndSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9856,12 +12480,23 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/AnnounceKeyEnd" => {
                     #[allow(non_camel_case_types)]
                     struct AnnounceKeyEndSvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::AnnounceKeyEndRequest> for AnnounceKeyEndSvc<T> {
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::AnnounceKeyEndRequest>
+                    for AnnounceKeyEndSvc<T> {
                         type Response = super::AnnounceKeyEndResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::AnnounceKeyEndRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AnnounceKeyEndRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::announce_key_end(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::announce_key_end(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -9874,8 +12509,14 @@ pub mod peer_service_server {
                         let method = AnnounceKeyEndSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9884,12 +12525,23 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/FetchKeyEnds" => {
                     #[allow(non_camel_case_types)]
                     struct FetchKeyEndsSvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::FetchKeyEndsRequest> for FetchKeyEndsSvc<T> {
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::FetchKeyEndsRequest>
+                    for FetchKeyEndsSvc<T> {
                         type Response = super::FetchKeyEndsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::FetchKeyEndsRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FetchKeyEndsRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::fetch_key_ends(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::fetch_key_ends(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -9902,8 +12554,14 @@ pub mod peer_service_server {
                         let method = FetchKeyEndsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9912,12 +12570,23 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/AnnounceApproval" => {
                     #[allow(non_camel_case_types)]
                     struct AnnounceApprovalSvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::AnnounceApprovalRequest> for AnnounceApprovalSvc<T> {
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::AnnounceApprovalRequest>
+                    for AnnounceApprovalSvc<T> {
                         type Response = super::AnnounceApprovalResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::AnnounceApprovalRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AnnounceApprovalRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::announce_approval(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::announce_approval(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -9930,8 +12599,14 @@ pub mod peer_service_server {
                         let method = AnnounceApprovalSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9940,12 +12615,23 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/TellBundle" => {
                     #[allow(non_camel_case_types)]
                     struct TellBundleSvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::TellBundleRequest> for TellBundleSvc<T> {
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::TellBundleRequest>
+                    for TellBundleSvc<T> {
                         type Response = super::TellBundleResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::TellBundleRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TellBundleRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::tell_bundle(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::tell_bundle(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -9958,8 +12644,14 @@ pub mod peer_service_server {
                         let method = TellBundleSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9968,12 +12660,23 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/FetchBundle" => {
                     #[allow(non_camel_case_types)]
                     struct FetchBundleSvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::FetchBundleRequest> for FetchBundleSvc<T> {
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::FetchBundleRequest>
+                    for FetchBundleSvc<T> {
                         type Response = super::FetchBundleResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::FetchBundleRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FetchBundleRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::fetch_bundle(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::fetch_bundle(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -9986,8 +12689,14 @@ pub mod peer_service_server {
                         let method = FetchBundleSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -9996,12 +12705,23 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/FetchContent" => {
                     #[allow(non_camel_case_types)]
                     struct FetchContentSvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::FetchContentRequest> for FetchContentSvc<T> {
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::FetchContentRequest>
+                    for FetchContentSvc<T> {
                         type Response = super::FetchContentResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::FetchContentRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FetchContentRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::fetch_content(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::fetch_content(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -10014,8 +12734,14 @@ pub mod peer_service_server {
                         let method = FetchContentSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -10024,12 +12750,23 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/FetchActivations" => {
                     #[allow(non_camel_case_types)]
                     struct FetchActivationsSvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::FetchActivationsRequest> for FetchActivationsSvc<T> {
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::FetchActivationsRequest>
+                    for FetchActivationsSvc<T> {
                         type Response = super::FetchActivationsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::FetchActivationsRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FetchActivationsRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::fetch_activations(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::fetch_activations(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -10042,8 +12779,14 @@ pub mod peer_service_server {
                         let method = FetchActivationsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -10052,12 +12795,23 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/FetchShares" => {
                     #[allow(non_camel_case_types)]
                     struct FetchSharesSvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::UnaryService<super::FetchSharesRequest> for FetchSharesSvc<T> {
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::FetchSharesRequest>
+                    for FetchSharesSvc<T> {
                         type Response = super::FetchSharesResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::FetchSharesRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FetchSharesRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::fetch_shares(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::fetch_shares(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -10070,8 +12824,14 @@ pub mod peer_service_server {
                         let method = FetchSharesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -10080,16 +12840,26 @@ pub mod peer_service_server {
                 "/tally.v1.PeerService/Multiplex" => {
                     #[allow(non_camel_case_types)]
                     struct MultiplexSvc<T: PeerService>(pub Arc<T>);
-                    impl<T: PeerService> tonic::server::StreamingService<super::MultiplexRequest> for MultiplexSvc<T> {
+                    impl<
+                        T: PeerService,
+                    > tonic::server::StreamingService<super::MultiplexRequest>
+                    for MultiplexSvc<T> {
                         type Response = super::MultiplexResponse;
                         type ResponseStream = T::MultiplexStream;
-                        type Future = BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<tonic::Streaming<super::MultiplexRequest>>,
+                            request: tonic::Request<
+                                tonic::Streaming<super::MultiplexRequest>,
+                            >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PeerService>::multiplex(&inner, request).await };
+                            let fut = async move {
+                                <T as PeerService>::multiplex(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -10102,20 +12872,38 @@ pub mod peer_service_server {
                         let method = MultiplexSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -10566,9 +13354,15 @@ pub struct ReplayCounts {
 }
 /// Generated client implementations.
 pub mod policy_service_client {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
-    use tonic::codegen::http::Uri;
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Shows and replaces the active policy bundle, and explains or simulates policy decisions.
     #[derive(Debug, Clone)]
     pub struct PolicyServiceClient<T> {
@@ -10600,16 +13394,22 @@ pub mod policy_service_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> PolicyServiceClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> PolicyServiceClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             PolicyServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -10648,15 +13448,25 @@ pub mod policy_service_client {
         pub async fn get_active(
             &mut self,
             request: impl tonic::IntoRequest<super::GetActiveRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetActiveResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::GetActiveResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PolicyService/GetActive");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PolicyService/GetActive",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PolicyService", "GetActive"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PolicyService", "GetActive"));
             self.inner.unary(req, path, codec).await
         }
         /// Proposes a signed bundle as the successor of the active one. A restrictive change takes effect immediately. Any
@@ -10665,30 +13475,50 @@ pub mod policy_service_client {
         pub async fn propose(
             &mut self,
             request: impl tonic::IntoRequest<super::ProposeRequest>,
-        ) -> std::result::Result<tonic::Response<super::ProposeResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ProposeResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PolicyService/Propose");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PolicyService/Propose",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PolicyService", "Propose"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PolicyService", "Propose"));
             self.inner.unary(req, path, codec).await
         }
         /// Makes the nodes vote now for a bundle whose time lock has ended. They also do this automatically.
         pub async fn activate(
             &mut self,
             request: impl tonic::IntoRequest<super::ActivateRequest>,
-        ) -> std::result::Result<tonic::Response<super::ActivateResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ActivateResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PolicyService/Activate");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PolicyService/Activate",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PolicyService", "Activate"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PolicyService", "Activate"));
             self.inner.unary(req, path, codec).await
         }
         /// Vetoes a bundle at this node, which notifies the other nodes. The bundle's version number cannot be used again.
@@ -10699,56 +13529,93 @@ pub mod policy_service_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PolicyService/Veto");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PolicyService/Veto",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PolicyService", "Veto"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PolicyService", "Veto"));
             self.inner.unary(req, path, codec).await
         }
         /// Lists all bundles that this node knows, ordered by version.
         pub async fn history(
             &mut self,
             request: impl tonic::IntoRequest<super::HistoryRequest>,
-        ) -> std::result::Result<tonic::Response<super::HistoryResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::HistoryResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PolicyService/History");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PolicyService/History",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PolicyService", "History"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PolicyService", "History"));
             self.inner.unary(req, path, codec).await
         }
         /// Evaluates an intent under the active bundle or a draft. The call signs nothing and consumes no budget.
         pub async fn simulate(
             &mut self,
             request: impl tonic::IntoRequest<super::SimulateRequest>,
-        ) -> std::result::Result<tonic::Response<super::SimulateResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::SimulateResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PolicyService/Simulate");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PolicyService/Simulate",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PolicyService", "Simulate"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PolicyService", "Simulate"));
             self.inner.unary(req, path, codec).await
         }
         /// Explains this node's decisions on a request, from its own audit log.
         pub async fn explain(
             &mut self,
             request: impl tonic::IntoRequest<super::ExplainRequest>,
-        ) -> std::result::Result<tonic::Response<super::ExplainResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ExplainResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PolicyService/Explain");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PolicyService/Explain",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PolicyService", "Explain"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PolicyService", "Explain"));
             self.inner.unary(req, path, codec).await
         }
         /// Evaluates all requests in this node's audit log since a given time again, under a draft bundle. The caller must be
@@ -10756,23 +13623,38 @@ pub mod policy_service_client {
         pub async fn replay(
             &mut self,
             request: impl tonic::IntoRequest<super::ReplayRequest>,
-        ) -> std::result::Result<tonic::Response<tonic::codec::Streaming<super::ReplayResponse>>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ReplayResponse>>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.PolicyService/Replay");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.PolicyService/Replay",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.PolicyService", "Replay"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.PolicyService", "Replay"));
             self.inner.server_streaming(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod policy_service_server {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with PolicyServiceServer.
     #[async_trait]
@@ -10781,7 +13663,10 @@ pub mod policy_service_server {
         async fn get_active(
             &self,
             request: tonic::Request<super::GetActiveRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetActiveResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::GetActiveResponse>,
+            tonic::Status,
+        >;
         /// Proposes a signed bundle as the successor of the active one. A restrictive change takes effect immediately. Any
         /// other change is time-locked and can be vetoed. The bundle gets its authority from its signatures, not from the
         /// caller.
@@ -10793,7 +13678,10 @@ pub mod policy_service_server {
         async fn activate(
             &self,
             request: tonic::Request<super::ActivateRequest>,
-        ) -> std::result::Result<tonic::Response<super::ActivateResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ActivateResponse>,
+            tonic::Status,
+        >;
         /// Vetoes a bundle at this node, which notifies the other nodes. The bundle's version number cannot be used again.
         async fn veto(
             &self,
@@ -10808,14 +13696,19 @@ pub mod policy_service_server {
         async fn simulate(
             &self,
             request: tonic::Request<super::SimulateRequest>,
-        ) -> std::result::Result<tonic::Response<super::SimulateResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::SimulateResponse>,
+            tonic::Status,
+        >;
         /// Explains this node's decisions on a request, from its own audit log.
         async fn explain(
             &self,
             request: tonic::Request<super::ExplainRequest>,
         ) -> std::result::Result<tonic::Response<super::ExplainResponse>, tonic::Status>;
         /// Server streaming response type for the Replay method.
-        type ReplayStream: tonic::codegen::tokio_stream::Stream<Item = std::result::Result<super::ReplayResponse, tonic::Status>>
+        type ReplayStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ReplayResponse, tonic::Status>,
+            >
             + std::marker::Send
             + 'static;
         /// Evaluates all requests in this node's audit log since a given time again, under a draft bundle. The caller must be
@@ -10847,7 +13740,10 @@ pub mod policy_service_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -10891,7 +13787,10 @@ pub mod policy_service_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -10899,12 +13798,23 @@ pub mod policy_service_server {
                 "/tally.v1.PolicyService/GetActive" => {
                     #[allow(non_camel_case_types)]
                     struct GetActiveSvc<T: PolicyService>(pub Arc<T>);
-                    impl<T: PolicyService> tonic::server::UnaryService<super::GetActiveRequest> for GetActiveSvc<T> {
+                    impl<
+                        T: PolicyService,
+                    > tonic::server::UnaryService<super::GetActiveRequest>
+                    for GetActiveSvc<T> {
                         type Response = super::GetActiveResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::GetActiveRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetActiveRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PolicyService>::get_active(&inner, request).await };
+                            let fut = async move {
+                                <T as PolicyService>::get_active(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -10917,8 +13827,14 @@ pub mod policy_service_server {
                         let method = GetActiveSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -10927,12 +13843,23 @@ pub mod policy_service_server {
                 "/tally.v1.PolicyService/Propose" => {
                     #[allow(non_camel_case_types)]
                     struct ProposeSvc<T: PolicyService>(pub Arc<T>);
-                    impl<T: PolicyService> tonic::server::UnaryService<super::ProposeRequest> for ProposeSvc<T> {
+                    impl<
+                        T: PolicyService,
+                    > tonic::server::UnaryService<super::ProposeRequest>
+                    for ProposeSvc<T> {
                         type Response = super::ProposeResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ProposeRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ProposeRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PolicyService>::propose(&inner, request).await };
+                            let fut = async move {
+                                <T as PolicyService>::propose(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -10945,8 +13872,14 @@ pub mod policy_service_server {
                         let method = ProposeSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -10955,12 +13888,23 @@ pub mod policy_service_server {
                 "/tally.v1.PolicyService/Activate" => {
                     #[allow(non_camel_case_types)]
                     struct ActivateSvc<T: PolicyService>(pub Arc<T>);
-                    impl<T: PolicyService> tonic::server::UnaryService<super::ActivateRequest> for ActivateSvc<T> {
+                    impl<
+                        T: PolicyService,
+                    > tonic::server::UnaryService<super::ActivateRequest>
+                    for ActivateSvc<T> {
                         type Response = super::ActivateResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ActivateRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ActivateRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PolicyService>::activate(&inner, request).await };
+                            let fut = async move {
+                                <T as PolicyService>::activate(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -10973,8 +13917,14 @@ pub mod policy_service_server {
                         let method = ActivateSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -10983,12 +13933,22 @@ pub mod policy_service_server {
                 "/tally.v1.PolicyService/Veto" => {
                     #[allow(non_camel_case_types)]
                     struct VetoSvc<T: PolicyService>(pub Arc<T>);
-                    impl<T: PolicyService> tonic::server::UnaryService<super::VetoRequest> for VetoSvc<T> {
+                    impl<
+                        T: PolicyService,
+                    > tonic::server::UnaryService<super::VetoRequest> for VetoSvc<T> {
                         type Response = super::VetoResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::VetoRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::VetoRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PolicyService>::veto(&inner, request).await };
+                            let fut = async move {
+                                <T as PolicyService>::veto(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -11001,8 +13961,14 @@ pub mod policy_service_server {
                         let method = VetoSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -11011,12 +13977,23 @@ pub mod policy_service_server {
                 "/tally.v1.PolicyService/History" => {
                     #[allow(non_camel_case_types)]
                     struct HistorySvc<T: PolicyService>(pub Arc<T>);
-                    impl<T: PolicyService> tonic::server::UnaryService<super::HistoryRequest> for HistorySvc<T> {
+                    impl<
+                        T: PolicyService,
+                    > tonic::server::UnaryService<super::HistoryRequest>
+                    for HistorySvc<T> {
                         type Response = super::HistoryResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::HistoryRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::HistoryRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PolicyService>::history(&inner, request).await };
+                            let fut = async move {
+                                <T as PolicyService>::history(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -11029,8 +14006,14 @@ pub mod policy_service_server {
                         let method = HistorySvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -11039,12 +14022,23 @@ pub mod policy_service_server {
                 "/tally.v1.PolicyService/Simulate" => {
                     #[allow(non_camel_case_types)]
                     struct SimulateSvc<T: PolicyService>(pub Arc<T>);
-                    impl<T: PolicyService> tonic::server::UnaryService<super::SimulateRequest> for SimulateSvc<T> {
+                    impl<
+                        T: PolicyService,
+                    > tonic::server::UnaryService<super::SimulateRequest>
+                    for SimulateSvc<T> {
                         type Response = super::SimulateResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::SimulateRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SimulateRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PolicyService>::simulate(&inner, request).await };
+                            let fut = async move {
+                                <T as PolicyService>::simulate(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -11057,8 +14051,14 @@ pub mod policy_service_server {
                         let method = SimulateSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -11067,12 +14067,23 @@ pub mod policy_service_server {
                 "/tally.v1.PolicyService/Explain" => {
                     #[allow(non_camel_case_types)]
                     struct ExplainSvc<T: PolicyService>(pub Arc<T>);
-                    impl<T: PolicyService> tonic::server::UnaryService<super::ExplainRequest> for ExplainSvc<T> {
+                    impl<
+                        T: PolicyService,
+                    > tonic::server::UnaryService<super::ExplainRequest>
+                    for ExplainSvc<T> {
                         type Response = super::ExplainResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ExplainRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ExplainRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PolicyService>::explain(&inner, request).await };
+                            let fut = async move {
+                                <T as PolicyService>::explain(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -11085,8 +14096,14 @@ pub mod policy_service_server {
                         let method = ExplainSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -11095,13 +14112,24 @@ pub mod policy_service_server {
                 "/tally.v1.PolicyService/Replay" => {
                     #[allow(non_camel_case_types)]
                     struct ReplaySvc<T: PolicyService>(pub Arc<T>);
-                    impl<T: PolicyService> tonic::server::ServerStreamingService<super::ReplayRequest> for ReplaySvc<T> {
+                    impl<
+                        T: PolicyService,
+                    > tonic::server::ServerStreamingService<super::ReplayRequest>
+                    for ReplaySvc<T> {
                         type Response = super::ReplayResponse;
                         type ResponseStream = T::ReplayStream;
-                        type Future = BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ReplayRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReplayRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as PolicyService>::replay(&inner, request).await };
+                            let fut = async move {
+                                <T as PolicyService>::replay(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -11114,20 +14142,38 @@ pub mod policy_service_server {
                         let method = ReplaySvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.server_streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -11748,9 +14794,15 @@ pub struct RevealedRow {
 }
 /// Generated client implementations.
 pub mod token_service_client {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
-    use tonic::codegen::http::Uri;
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Replaces card numbers (PANs) with card tokens. Each token domain belongs to one home node, whose HSM holds its keys.
     /// Any other node returns HOME_NODE.
     ///
@@ -11791,16 +14843,22 @@ pub mod token_service_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> TokenServiceClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> TokenServiceClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             TokenServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -11839,60 +14897,100 @@ pub mod token_service_client {
         pub async fn create_domain(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateDomainRequest>,
-        ) -> std::result::Result<tonic::Response<super::CreateDomainResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::CreateDomainResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.TokenService/CreateDomain");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.TokenService/CreateDomain",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.TokenService", "CreateDomain"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.TokenService", "CreateDomain"));
             self.inner.unary(req, path, codec).await
         }
         /// Changes a domain or its keys: rotate, shred, pause, continue, retire, suspend, resume or delete.
         pub async fn change_domain(
             &mut self,
             request: impl tonic::IntoRequest<super::ChangeDomainRequest>,
-        ) -> std::result::Result<tonic::Response<super::ChangeDomainResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ChangeDomainResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.TokenService/ChangeDomain");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.TokenService/ChangeDomain",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.TokenService", "ChangeDomain"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.TokenService", "ChangeDomain"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns one domain, with its keys and the progress of its rotations.
         pub async fn get_domain(
             &mut self,
             request: impl tonic::IntoRequest<super::GetDomainRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetDomainResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::GetDomainResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.TokenService/GetDomain");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.TokenService/GetDomain",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.TokenService", "GetDomain"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.TokenService", "GetDomain"));
             self.inner.unary(req, path, codec).await
         }
         /// Lists the tenant's domains. Domains of other home nodes are listed by name only.
         pub async fn list_domains(
             &mut self,
             request: impl tonic::IntoRequest<super::ListDomainsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListDomainsResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ListDomainsResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.TokenService/ListDomains");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.TokenService/ListDomains",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.TokenService", "ListDomains"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.TokenService", "ListDomains"));
             self.inner.unary(req, path, codec).await
         }
         /// Stores a card and returns a card token for it. Repeating the same intent returns the same card token. If the card
@@ -11900,15 +14998,25 @@ pub mod token_service_client {
         pub async fn tokenize(
             &mut self,
             request: impl tonic::IntoRequest<super::TokenizeRequest>,
-        ) -> std::result::Result<tonic::Response<super::TokenizeResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::TokenizeResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.TokenService/Tokenize");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.TokenService/Tokenize",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.TokenService", "Tokenize"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.TokenService", "Tokenize"));
             self.inner.unary(req, path, codec).await
         }
         /// Changes the details of a stored card, or gives it a CVV. Repeating the same intent returns the same response, and
@@ -11916,15 +15024,25 @@ pub mod token_service_client {
         pub async fn update_card(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateCardRequest>,
-        ) -> std::result::Result<tonic::Response<super::UpdateCardResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::UpdateCardResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.TokenService/UpdateCard");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.TokenService/UpdateCard",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.TokenService", "UpdateCard"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.TokenService", "UpdateCard"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns all or part of a card number. Repeating the same intent returns it again while the intent is valid and
@@ -11936,11 +15054,18 @@ pub mod token_service_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.TokenService/Reveal");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.TokenService/Reveal",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.TokenService", "Reveal"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.TokenService", "Reveal"));
             self.inner.unary(req, path, codec).await
         }
         /// Finds the card tokens of a card number.
@@ -11951,26 +15076,43 @@ pub mod token_service_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.TokenService/Search");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.TokenService/Search",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.TokenService", "Search"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.TokenService", "Search"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns the properties of a card token, but never its full card number or its holder name.
         pub async fn get_token(
             &mut self,
             request: impl tonic::IntoRequest<super::GetTokenRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetTokenResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::GetTokenResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.TokenService/GetToken");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.TokenService/GetToken",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.TokenService", "GetToken"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.TokenService", "GetToken"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns one page of a subject's card tokens, each as GetToken does. Repeating the same intent reads the page again.
@@ -11978,15 +15120,25 @@ pub mod token_service_client {
         pub async fn list_tokens(
             &mut self,
             request: impl tonic::IntoRequest<super::ListTokensRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListTokensResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ListTokensResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.TokenService/ListTokens");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.TokenService/ListTokens",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.TokenService", "ListTokens"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.TokenService", "ListTokens"));
             self.inner.unary(req, path, codec).await
         }
         /// Suspends a card token, so that Reveal fails with TOKEN_SUSPENDED until it is resumed. Search and GetToken still
@@ -11994,86 +15146,144 @@ pub mod token_service_client {
         pub async fn suspend_token(
             &mut self,
             request: impl tonic::IntoRequest<super::SuspendTokenRequest>,
-        ) -> std::result::Result<tonic::Response<super::SuspendTokenResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::SuspendTokenResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.TokenService/SuspendToken");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.TokenService/SuspendToken",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.TokenService", "SuspendToken"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.TokenService", "SuspendToken"));
             self.inner.unary(req, path, codec).await
         }
         /// Resumes a suspended card token, so that it can be revealed again.
         pub async fn resume_token(
             &mut self,
             request: impl tonic::IntoRequest<super::ResumeTokenRequest>,
-        ) -> std::result::Result<tonic::Response<super::ResumeTokenResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ResumeTokenResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.TokenService/ResumeToken");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.TokenService/ResumeToken",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.TokenService", "ResumeToken"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.TokenService", "ResumeToken"));
             self.inner.unary(req, path, codec).await
         }
         /// Destroys the card number of one card token, or all card numbers of a subject.
         pub async fn delete_token(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteTokenRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteTokenResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteTokenResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.TokenService/DeleteToken");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.TokenService/DeleteToken",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.TokenService", "DeleteToken"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.TokenService", "DeleteToken"));
             self.inner.unary(req, path, codec).await
         }
         /// Tokenizes a stream of card numbers. The first message has the intent, and later messages have rows. Each message
         /// gets one response, once all of its rows are durable or refused.
         pub async fn batch_tokenize(
             &mut self,
-            request: impl tonic::IntoStreamingRequest<Message = super::BatchTokenizeRequest>,
-        ) -> std::result::Result<tonic::Response<tonic::codec::Streaming<super::BatchTokenizeResponse>>, tonic::Status>
-        {
+            request: impl tonic::IntoStreamingRequest<
+                Message = super::BatchTokenizeRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::BatchTokenizeResponse>>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.TokenService/BatchTokenize");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.TokenService/BatchTokenize",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.TokenService", "BatchTokenize"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.TokenService", "BatchTokenize"));
             self.inner.streaming(req, path, codec).await
         }
         /// Reveals a stream of card tokens. The first message has the intent, and later messages have card tokens. Each
         /// message gets one response.
         pub async fn batch_reveal(
             &mut self,
-            request: impl tonic::IntoStreamingRequest<Message = super::BatchRevealRequest>,
-        ) -> std::result::Result<tonic::Response<tonic::codec::Streaming<super::BatchRevealResponse>>, tonic::Status>
-        {
+            request: impl tonic::IntoStreamingRequest<
+                Message = super::BatchRevealRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::BatchRevealResponse>>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.TokenService/BatchReveal");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.TokenService/BatchReveal",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.TokenService", "BatchReveal"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.TokenService", "BatchReveal"));
             self.inner.streaming(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod token_service_server {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with TokenServiceServer.
     #[async_trait]
@@ -12082,34 +15292,52 @@ pub mod token_service_server {
         async fn create_domain(
             &self,
             request: tonic::Request<super::CreateDomainRequest>,
-        ) -> std::result::Result<tonic::Response<super::CreateDomainResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CreateDomainResponse>,
+            tonic::Status,
+        >;
         /// Changes a domain or its keys: rotate, shred, pause, continue, retire, suspend, resume or delete.
         async fn change_domain(
             &self,
             request: tonic::Request<super::ChangeDomainRequest>,
-        ) -> std::result::Result<tonic::Response<super::ChangeDomainResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ChangeDomainResponse>,
+            tonic::Status,
+        >;
         /// Returns one domain, with its keys and the progress of its rotations.
         async fn get_domain(
             &self,
             request: tonic::Request<super::GetDomainRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetDomainResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::GetDomainResponse>,
+            tonic::Status,
+        >;
         /// Lists the tenant's domains. Domains of other home nodes are listed by name only.
         async fn list_domains(
             &self,
             request: tonic::Request<super::ListDomainsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListDomainsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListDomainsResponse>,
+            tonic::Status,
+        >;
         /// Stores a card and returns a card token for it. Repeating the same intent returns the same card token. If the card
         /// already has a card token, its details and its CVV stay as they are.
         async fn tokenize(
             &self,
             request: tonic::Request<super::TokenizeRequest>,
-        ) -> std::result::Result<tonic::Response<super::TokenizeResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::TokenizeResponse>,
+            tonic::Status,
+        >;
         /// Changes the details of a stored card, or gives it a CVV. Repeating the same intent returns the same response, and
         /// changes nothing.
         async fn update_card(
             &self,
             request: tonic::Request<super::UpdateCardRequest>,
-        ) -> std::result::Result<tonic::Response<super::UpdateCardResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::UpdateCardResponse>,
+            tonic::Status,
+        >;
         /// Returns all or part of a card number. Repeating the same intent returns it again while the intent is valid and
         /// permitted. All calls with one intent count as one use.
         async fn reveal(
@@ -12125,42 +15353,63 @@ pub mod token_service_server {
         async fn get_token(
             &self,
             request: tonic::Request<super::GetTokenRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetTokenResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::GetTokenResponse>,
+            tonic::Status,
+        >;
         /// Returns one page of a subject's card tokens, each as GetToken does. Repeating the same intent reads the page again.
         /// It needs a bundle of edition 4.
         async fn list_tokens(
             &self,
             request: tonic::Request<super::ListTokensRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListTokensResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListTokensResponse>,
+            tonic::Status,
+        >;
         /// Suspends a card token, so that Reveal fails with TOKEN_SUSPENDED until it is resumed. Search and GetToken still
         /// return it.
         async fn suspend_token(
             &self,
             request: tonic::Request<super::SuspendTokenRequest>,
-        ) -> std::result::Result<tonic::Response<super::SuspendTokenResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::SuspendTokenResponse>,
+            tonic::Status,
+        >;
         /// Resumes a suspended card token, so that it can be revealed again.
         async fn resume_token(
             &self,
             request: tonic::Request<super::ResumeTokenRequest>,
-        ) -> std::result::Result<tonic::Response<super::ResumeTokenResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ResumeTokenResponse>,
+            tonic::Status,
+        >;
         /// Destroys the card number of one card token, or all card numbers of a subject.
         async fn delete_token(
             &self,
             request: tonic::Request<super::DeleteTokenRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteTokenResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteTokenResponse>,
+            tonic::Status,
+        >;
         /// Server streaming response type for the BatchTokenize method.
         type BatchTokenizeStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::BatchTokenizeResponse, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Tokenizes a stream of card numbers. The first message has the intent, and later messages have rows. Each message
         /// gets one response, once all of its rows are durable or refused.
         async fn batch_tokenize(
             &self,
             request: tonic::Request<tonic::Streaming<super::BatchTokenizeRequest>>,
-        ) -> std::result::Result<tonic::Response<Self::BatchTokenizeStream>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<Self::BatchTokenizeStream>,
+            tonic::Status,
+        >;
         /// Server streaming response type for the BatchReveal method.
-        type BatchRevealStream: tonic::codegen::tokio_stream::Stream<Item = std::result::Result<super::BatchRevealResponse, tonic::Status>>
+        type BatchRevealStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::BatchRevealResponse, tonic::Status>,
+            >
             + std::marker::Send
             + 'static;
         /// Reveals a stream of card tokens. The first message has the intent, and later messages have card tokens. Each
@@ -12168,7 +15417,10 @@ pub mod token_service_server {
         async fn batch_reveal(
             &self,
             request: tonic::Request<tonic::Streaming<super::BatchRevealRequest>>,
-        ) -> std::result::Result<tonic::Response<Self::BatchRevealStream>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<Self::BatchRevealStream>,
+            tonic::Status,
+        >;
     }
     /// Replaces card numbers (PANs) with card tokens. Each token domain belongs to one home node, whose HSM holds its keys.
     /// Any other node returns HOME_NODE.
@@ -12201,7 +15453,10 @@ pub mod token_service_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -12245,7 +15500,10 @@ pub mod token_service_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -12253,12 +15511,23 @@ pub mod token_service_server {
                 "/tally.v1.TokenService/CreateDomain" => {
                     #[allow(non_camel_case_types)]
                     struct CreateDomainSvc<T: TokenService>(pub Arc<T>);
-                    impl<T: TokenService> tonic::server::UnaryService<super::CreateDomainRequest> for CreateDomainSvc<T> {
+                    impl<
+                        T: TokenService,
+                    > tonic::server::UnaryService<super::CreateDomainRequest>
+                    for CreateDomainSvc<T> {
                         type Response = super::CreateDomainResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::CreateDomainRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CreateDomainRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as TokenService>::create_domain(&inner, request).await };
+                            let fut = async move {
+                                <T as TokenService>::create_domain(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12271,8 +15540,14 @@ pub mod token_service_server {
                         let method = CreateDomainSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -12281,12 +15556,23 @@ pub mod token_service_server {
                 "/tally.v1.TokenService/ChangeDomain" => {
                     #[allow(non_camel_case_types)]
                     struct ChangeDomainSvc<T: TokenService>(pub Arc<T>);
-                    impl<T: TokenService> tonic::server::UnaryService<super::ChangeDomainRequest> for ChangeDomainSvc<T> {
+                    impl<
+                        T: TokenService,
+                    > tonic::server::UnaryService<super::ChangeDomainRequest>
+                    for ChangeDomainSvc<T> {
                         type Response = super::ChangeDomainResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ChangeDomainRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ChangeDomainRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as TokenService>::change_domain(&inner, request).await };
+                            let fut = async move {
+                                <T as TokenService>::change_domain(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12299,8 +15585,14 @@ pub mod token_service_server {
                         let method = ChangeDomainSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -12309,12 +15601,23 @@ pub mod token_service_server {
                 "/tally.v1.TokenService/GetDomain" => {
                     #[allow(non_camel_case_types)]
                     struct GetDomainSvc<T: TokenService>(pub Arc<T>);
-                    impl<T: TokenService> tonic::server::UnaryService<super::GetDomainRequest> for GetDomainSvc<T> {
+                    impl<
+                        T: TokenService,
+                    > tonic::server::UnaryService<super::GetDomainRequest>
+                    for GetDomainSvc<T> {
                         type Response = super::GetDomainResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::GetDomainRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetDomainRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as TokenService>::get_domain(&inner, request).await };
+                            let fut = async move {
+                                <T as TokenService>::get_domain(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12327,8 +15630,14 @@ pub mod token_service_server {
                         let method = GetDomainSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -12337,12 +15646,23 @@ pub mod token_service_server {
                 "/tally.v1.TokenService/ListDomains" => {
                     #[allow(non_camel_case_types)]
                     struct ListDomainsSvc<T: TokenService>(pub Arc<T>);
-                    impl<T: TokenService> tonic::server::UnaryService<super::ListDomainsRequest> for ListDomainsSvc<T> {
+                    impl<
+                        T: TokenService,
+                    > tonic::server::UnaryService<super::ListDomainsRequest>
+                    for ListDomainsSvc<T> {
                         type Response = super::ListDomainsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ListDomainsRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListDomainsRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as TokenService>::list_domains(&inner, request).await };
+                            let fut = async move {
+                                <T as TokenService>::list_domains(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12355,8 +15675,14 @@ pub mod token_service_server {
                         let method = ListDomainsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -12365,12 +15691,23 @@ pub mod token_service_server {
                 "/tally.v1.TokenService/Tokenize" => {
                     #[allow(non_camel_case_types)]
                     struct TokenizeSvc<T: TokenService>(pub Arc<T>);
-                    impl<T: TokenService> tonic::server::UnaryService<super::TokenizeRequest> for TokenizeSvc<T> {
+                    impl<
+                        T: TokenService,
+                    > tonic::server::UnaryService<super::TokenizeRequest>
+                    for TokenizeSvc<T> {
                         type Response = super::TokenizeResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::TokenizeRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TokenizeRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as TokenService>::tokenize(&inner, request).await };
+                            let fut = async move {
+                                <T as TokenService>::tokenize(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12383,8 +15720,14 @@ pub mod token_service_server {
                         let method = TokenizeSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -12393,12 +15736,23 @@ pub mod token_service_server {
                 "/tally.v1.TokenService/UpdateCard" => {
                     #[allow(non_camel_case_types)]
                     struct UpdateCardSvc<T: TokenService>(pub Arc<T>);
-                    impl<T: TokenService> tonic::server::UnaryService<super::UpdateCardRequest> for UpdateCardSvc<T> {
+                    impl<
+                        T: TokenService,
+                    > tonic::server::UnaryService<super::UpdateCardRequest>
+                    for UpdateCardSvc<T> {
                         type Response = super::UpdateCardResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::UpdateCardRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UpdateCardRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as TokenService>::update_card(&inner, request).await };
+                            let fut = async move {
+                                <T as TokenService>::update_card(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12411,8 +15765,14 @@ pub mod token_service_server {
                         let method = UpdateCardSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -12421,12 +15781,23 @@ pub mod token_service_server {
                 "/tally.v1.TokenService/Reveal" => {
                     #[allow(non_camel_case_types)]
                     struct RevealSvc<T: TokenService>(pub Arc<T>);
-                    impl<T: TokenService> tonic::server::UnaryService<super::RevealRequest> for RevealSvc<T> {
+                    impl<
+                        T: TokenService,
+                    > tonic::server::UnaryService<super::RevealRequest>
+                    for RevealSvc<T> {
                         type Response = super::RevealResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::RevealRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RevealRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as TokenService>::reveal(&inner, request).await };
+                            let fut = async move {
+                                <T as TokenService>::reveal(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12439,8 +15810,14 @@ pub mod token_service_server {
                         let method = RevealSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -12449,12 +15826,23 @@ pub mod token_service_server {
                 "/tally.v1.TokenService/Search" => {
                     #[allow(non_camel_case_types)]
                     struct SearchSvc<T: TokenService>(pub Arc<T>);
-                    impl<T: TokenService> tonic::server::UnaryService<super::SearchRequest> for SearchSvc<T> {
+                    impl<
+                        T: TokenService,
+                    > tonic::server::UnaryService<super::SearchRequest>
+                    for SearchSvc<T> {
                         type Response = super::SearchResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::SearchRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SearchRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as TokenService>::search(&inner, request).await };
+                            let fut = async move {
+                                <T as TokenService>::search(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12467,8 +15855,14 @@ pub mod token_service_server {
                         let method = SearchSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -12477,12 +15871,23 @@ pub mod token_service_server {
                 "/tally.v1.TokenService/GetToken" => {
                     #[allow(non_camel_case_types)]
                     struct GetTokenSvc<T: TokenService>(pub Arc<T>);
-                    impl<T: TokenService> tonic::server::UnaryService<super::GetTokenRequest> for GetTokenSvc<T> {
+                    impl<
+                        T: TokenService,
+                    > tonic::server::UnaryService<super::GetTokenRequest>
+                    for GetTokenSvc<T> {
                         type Response = super::GetTokenResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::GetTokenRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetTokenRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as TokenService>::get_token(&inner, request).await };
+                            let fut = async move {
+                                <T as TokenService>::get_token(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12495,8 +15900,14 @@ pub mod token_service_server {
                         let method = GetTokenSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -12505,12 +15916,23 @@ pub mod token_service_server {
                 "/tally.v1.TokenService/ListTokens" => {
                     #[allow(non_camel_case_types)]
                     struct ListTokensSvc<T: TokenService>(pub Arc<T>);
-                    impl<T: TokenService> tonic::server::UnaryService<super::ListTokensRequest> for ListTokensSvc<T> {
+                    impl<
+                        T: TokenService,
+                    > tonic::server::UnaryService<super::ListTokensRequest>
+                    for ListTokensSvc<T> {
                         type Response = super::ListTokensResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ListTokensRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListTokensRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as TokenService>::list_tokens(&inner, request).await };
+                            let fut = async move {
+                                <T as TokenService>::list_tokens(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12523,8 +15945,14 @@ pub mod token_service_server {
                         let method = ListTokensSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -12533,12 +15961,23 @@ pub mod token_service_server {
                 "/tally.v1.TokenService/SuspendToken" => {
                     #[allow(non_camel_case_types)]
                     struct SuspendTokenSvc<T: TokenService>(pub Arc<T>);
-                    impl<T: TokenService> tonic::server::UnaryService<super::SuspendTokenRequest> for SuspendTokenSvc<T> {
+                    impl<
+                        T: TokenService,
+                    > tonic::server::UnaryService<super::SuspendTokenRequest>
+                    for SuspendTokenSvc<T> {
                         type Response = super::SuspendTokenResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::SuspendTokenRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SuspendTokenRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as TokenService>::suspend_token(&inner, request).await };
+                            let fut = async move {
+                                <T as TokenService>::suspend_token(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12551,8 +15990,14 @@ pub mod token_service_server {
                         let method = SuspendTokenSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -12561,12 +16006,23 @@ pub mod token_service_server {
                 "/tally.v1.TokenService/ResumeToken" => {
                     #[allow(non_camel_case_types)]
                     struct ResumeTokenSvc<T: TokenService>(pub Arc<T>);
-                    impl<T: TokenService> tonic::server::UnaryService<super::ResumeTokenRequest> for ResumeTokenSvc<T> {
+                    impl<
+                        T: TokenService,
+                    > tonic::server::UnaryService<super::ResumeTokenRequest>
+                    for ResumeTokenSvc<T> {
                         type Response = super::ResumeTokenResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ResumeTokenRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ResumeTokenRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as TokenService>::resume_token(&inner, request).await };
+                            let fut = async move {
+                                <T as TokenService>::resume_token(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12579,8 +16035,14 @@ pub mod token_service_server {
                         let method = ResumeTokenSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -12589,12 +16051,23 @@ pub mod token_service_server {
                 "/tally.v1.TokenService/DeleteToken" => {
                     #[allow(non_camel_case_types)]
                     struct DeleteTokenSvc<T: TokenService>(pub Arc<T>);
-                    impl<T: TokenService> tonic::server::UnaryService<super::DeleteTokenRequest> for DeleteTokenSvc<T> {
+                    impl<
+                        T: TokenService,
+                    > tonic::server::UnaryService<super::DeleteTokenRequest>
+                    for DeleteTokenSvc<T> {
                         type Response = super::DeleteTokenResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::DeleteTokenRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteTokenRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as TokenService>::delete_token(&inner, request).await };
+                            let fut = async move {
+                                <T as TokenService>::delete_token(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12607,8 +16080,14 @@ pub mod token_service_server {
                         let method = DeleteTokenSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -12617,16 +16096,26 @@ pub mod token_service_server {
                 "/tally.v1.TokenService/BatchTokenize" => {
                     #[allow(non_camel_case_types)]
                     struct BatchTokenizeSvc<T: TokenService>(pub Arc<T>);
-                    impl<T: TokenService> tonic::server::StreamingService<super::BatchTokenizeRequest> for BatchTokenizeSvc<T> {
+                    impl<
+                        T: TokenService,
+                    > tonic::server::StreamingService<super::BatchTokenizeRequest>
+                    for BatchTokenizeSvc<T> {
                         type Response = super::BatchTokenizeResponse;
                         type ResponseStream = T::BatchTokenizeStream;
-                        type Future = BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<tonic::Streaming<super::BatchTokenizeRequest>>,
+                            request: tonic::Request<
+                                tonic::Streaming<super::BatchTokenizeRequest>,
+                            >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as TokenService>::batch_tokenize(&inner, request).await };
+                            let fut = async move {
+                                <T as TokenService>::batch_tokenize(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12639,8 +16128,14 @@ pub mod token_service_server {
                         let method = BatchTokenizeSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
@@ -12649,16 +16144,26 @@ pub mod token_service_server {
                 "/tally.v1.TokenService/BatchReveal" => {
                     #[allow(non_camel_case_types)]
                     struct BatchRevealSvc<T: TokenService>(pub Arc<T>);
-                    impl<T: TokenService> tonic::server::StreamingService<super::BatchRevealRequest> for BatchRevealSvc<T> {
+                    impl<
+                        T: TokenService,
+                    > tonic::server::StreamingService<super::BatchRevealRequest>
+                    for BatchRevealSvc<T> {
                         type Response = super::BatchRevealResponse;
                         type ResponseStream = T::BatchRevealStream;
-                        type Future = BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<tonic::Streaming<super::BatchRevealRequest>>,
+                            request: tonic::Request<
+                                tonic::Streaming<super::BatchRevealRequest>,
+                            >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as TokenService>::batch_reveal(&inner, request).await };
+                            let fut = async move {
+                                <T as TokenService>::batch_reveal(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12671,20 +16176,38 @@ pub mod token_service_server {
                         let method = BatchRevealSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -12888,9 +16411,15 @@ pub struct KekVersion {
 }
 /// Generated client implementations.
 pub mod key_wrap_service_client {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
-    use tonic::codegen::http::Uri;
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Wraps data keys with key-encryption keys (KEKs). A KEK is stored in the HSM of its home node, and only that node can
     /// wrap and unwrap with it. Any other node returns HOME_NODE.
     ///
@@ -12927,16 +16456,22 @@ pub mod key_wrap_service_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> KeyWrapServiceClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> KeyWrapServiceClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<<T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody>,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             KeyWrapServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -12975,15 +16510,25 @@ pub mod key_wrap_service_client {
         pub async fn generate_data_key(
             &mut self,
             request: impl tonic::IntoRequest<super::GenerateDataKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::GenerateDataKeyResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::GenerateDataKeyResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.KeyWrapService/GenerateDataKey");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.KeyWrapService/GenerateDataKey",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.KeyWrapService", "GenerateDataKey"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.KeyWrapService", "GenerateDataKey"));
             self.inner.unary(req, path, codec).await
         }
         /// Wraps 1 to 4096 bytes.
@@ -12994,11 +16539,18 @@ pub mod key_wrap_service_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.KeyWrapService/Wrap");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.KeyWrapService/Wrap",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.KeyWrapService", "Wrap"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.KeyWrapService", "Wrap"));
             self.inner.unary(req, path, codec).await
         }
         /// Unwraps data and returns the plaintext.
@@ -13009,11 +16561,18 @@ pub mod key_wrap_service_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.KeyWrapService/Unwrap");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.KeyWrapService/Unwrap",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.KeyWrapService", "Unwrap"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.KeyWrapService", "Unwrap"));
             self.inner.unary(req, path, codec).await
         }
         /// Unwraps data and wraps it with another KEK version, by default the newest. The plaintext is not returned.
@@ -13024,41 +16583,68 @@ pub mod key_wrap_service_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.KeyWrapService/Rewrap");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.KeyWrapService/Rewrap",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.KeyWrapService", "Rewrap"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.KeyWrapService", "Rewrap"));
             self.inner.unary(req, path, codec).await
         }
         /// Creates a KEK and its first version. A majority of nodes certifies its name.
         pub async fn create_kek(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateKekRequest>,
-        ) -> std::result::Result<tonic::Response<super::CreateKekResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::CreateKekResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.KeyWrapService/CreateKek");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.KeyWrapService/CreateKek",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.KeyWrapService", "CreateKek"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.KeyWrapService", "CreateKek"));
             self.inner.unary(req, path, codec).await
         }
         /// Rotates a KEK, disables or enables a version, or schedules or cancels the destruction of a version.
         pub async fn change_kek(
             &mut self,
             request: impl tonic::IntoRequest<super::ChangeKekRequest>,
-        ) -> std::result::Result<tonic::Response<super::ChangeKekResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ChangeKekResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.KeyWrapService/ChangeKek");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.KeyWrapService/ChangeKek",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.KeyWrapService", "ChangeKek"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.KeyWrapService", "ChangeKek"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns one KEK with its versions.
@@ -13069,33 +16655,56 @@ pub mod key_wrap_service_client {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.KeyWrapService/GetKek");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.KeyWrapService/GetKek",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.KeyWrapService", "GetKek"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.KeyWrapService", "GetKek"));
             self.inner.unary(req, path, codec).await
         }
         /// Lists the tenant's KEKs. KEKs of other home nodes are listed without versions.
         pub async fn list_keks(
             &mut self,
             request: impl tonic::IntoRequest<super::ListKeksRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListKeksResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ListKeksResponse>,
+            tonic::Status,
+        > {
             self.inner
                 .ready()
                 .await
-                .map_err(|e| tonic::Status::unknown(format!("Service was not ready: {}", e.into())))?;
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/tally.v1.KeyWrapService/ListKeks");
+            let path = http::uri::PathAndQuery::from_static(
+                "/tally.v1.KeyWrapService/ListKeks",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("tally.v1.KeyWrapService", "ListKeks"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tally.v1.KeyWrapService", "ListKeks"));
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
 pub mod key_wrap_service_server {
-    #![allow(unused_variables, dead_code, missing_docs, clippy::wildcard_imports, clippy::let_unit_value)]
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with KeyWrapServiceServer.
     #[async_trait]
@@ -13104,7 +16713,10 @@ pub mod key_wrap_service_server {
         async fn generate_data_key(
             &self,
             request: tonic::Request<super::GenerateDataKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::GenerateDataKeyResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::GenerateDataKeyResponse>,
+            tonic::Status,
+        >;
         /// Wraps 1 to 4096 bytes.
         async fn wrap(
             &self,
@@ -13124,12 +16736,18 @@ pub mod key_wrap_service_server {
         async fn create_kek(
             &self,
             request: tonic::Request<super::CreateKekRequest>,
-        ) -> std::result::Result<tonic::Response<super::CreateKekResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CreateKekResponse>,
+            tonic::Status,
+        >;
         /// Rotates a KEK, disables or enables a version, or schedules or cancels the destruction of a version.
         async fn change_kek(
             &self,
             request: tonic::Request<super::ChangeKekRequest>,
-        ) -> std::result::Result<tonic::Response<super::ChangeKekResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ChangeKekResponse>,
+            tonic::Status,
+        >;
         /// Returns one KEK with its versions.
         async fn get_kek(
             &self,
@@ -13139,7 +16757,10 @@ pub mod key_wrap_service_server {
         async fn list_keks(
             &self,
             request: tonic::Request<super::ListKeksRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListKeksResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListKeksResponse>,
+            tonic::Status,
+        >;
     }
     /// Wraps data keys with key-encryption keys (KEKs). A KEK is stored in the HSM of its home node, and only that node can
     /// wrap and unwrap with it. Any other node returns HOME_NODE.
@@ -13168,7 +16789,10 @@ pub mod key_wrap_service_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -13212,7 +16836,10 @@ pub mod key_wrap_service_server {
         type Response = http::Response<tonic::body::Body>;
         type Error = std::convert::Infallible;
         type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<std::result::Result<(), Self::Error>> {
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
@@ -13220,12 +16847,24 @@ pub mod key_wrap_service_server {
                 "/tally.v1.KeyWrapService/GenerateDataKey" => {
                     #[allow(non_camel_case_types)]
                     struct GenerateDataKeySvc<T: KeyWrapService>(pub Arc<T>);
-                    impl<T: KeyWrapService> tonic::server::UnaryService<super::GenerateDataKeyRequest> for GenerateDataKeySvc<T> {
+                    impl<
+                        T: KeyWrapService,
+                    > tonic::server::UnaryService<super::GenerateDataKeyRequest>
+                    for GenerateDataKeySvc<T> {
                         type Response = super::GenerateDataKeyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::GenerateDataKeyRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GenerateDataKeyRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as KeyWrapService>::generate_data_key(&inner, request).await };
+                            let fut = async move {
+                                <T as KeyWrapService>::generate_data_key(&inner, request)
+                                    .await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -13238,8 +16877,14 @@ pub mod key_wrap_service_server {
                         let method = GenerateDataKeySvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -13248,12 +16893,22 @@ pub mod key_wrap_service_server {
                 "/tally.v1.KeyWrapService/Wrap" => {
                     #[allow(non_camel_case_types)]
                     struct WrapSvc<T: KeyWrapService>(pub Arc<T>);
-                    impl<T: KeyWrapService> tonic::server::UnaryService<super::WrapRequest> for WrapSvc<T> {
+                    impl<
+                        T: KeyWrapService,
+                    > tonic::server::UnaryService<super::WrapRequest> for WrapSvc<T> {
                         type Response = super::WrapResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::WrapRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::WrapRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as KeyWrapService>::wrap(&inner, request).await };
+                            let fut = async move {
+                                <T as KeyWrapService>::wrap(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -13266,8 +16921,14 @@ pub mod key_wrap_service_server {
                         let method = WrapSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -13276,12 +16937,23 @@ pub mod key_wrap_service_server {
                 "/tally.v1.KeyWrapService/Unwrap" => {
                     #[allow(non_camel_case_types)]
                     struct UnwrapSvc<T: KeyWrapService>(pub Arc<T>);
-                    impl<T: KeyWrapService> tonic::server::UnaryService<super::UnwrapRequest> for UnwrapSvc<T> {
+                    impl<
+                        T: KeyWrapService,
+                    > tonic::server::UnaryService<super::UnwrapRequest>
+                    for UnwrapSvc<T> {
                         type Response = super::UnwrapResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::UnwrapRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UnwrapRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as KeyWrapService>::unwrap(&inner, request).await };
+                            let fut = async move {
+                                <T as KeyWrapService>::unwrap(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -13294,8 +16966,14 @@ pub mod key_wrap_service_server {
                         let method = UnwrapSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -13304,12 +16982,23 @@ pub mod key_wrap_service_server {
                 "/tally.v1.KeyWrapService/Rewrap" => {
                     #[allow(non_camel_case_types)]
                     struct RewrapSvc<T: KeyWrapService>(pub Arc<T>);
-                    impl<T: KeyWrapService> tonic::server::UnaryService<super::RewrapRequest> for RewrapSvc<T> {
+                    impl<
+                        T: KeyWrapService,
+                    > tonic::server::UnaryService<super::RewrapRequest>
+                    for RewrapSvc<T> {
                         type Response = super::RewrapResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::RewrapRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RewrapRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as KeyWrapService>::rewrap(&inner, request).await };
+                            let fut = async move {
+                                <T as KeyWrapService>::rewrap(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -13322,8 +17011,14 @@ pub mod key_wrap_service_server {
                         let method = RewrapSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -13332,12 +17027,23 @@ pub mod key_wrap_service_server {
                 "/tally.v1.KeyWrapService/CreateKek" => {
                     #[allow(non_camel_case_types)]
                     struct CreateKekSvc<T: KeyWrapService>(pub Arc<T>);
-                    impl<T: KeyWrapService> tonic::server::UnaryService<super::CreateKekRequest> for CreateKekSvc<T> {
+                    impl<
+                        T: KeyWrapService,
+                    > tonic::server::UnaryService<super::CreateKekRequest>
+                    for CreateKekSvc<T> {
                         type Response = super::CreateKekResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::CreateKekRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CreateKekRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as KeyWrapService>::create_kek(&inner, request).await };
+                            let fut = async move {
+                                <T as KeyWrapService>::create_kek(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -13350,8 +17056,14 @@ pub mod key_wrap_service_server {
                         let method = CreateKekSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -13360,12 +17072,23 @@ pub mod key_wrap_service_server {
                 "/tally.v1.KeyWrapService/ChangeKek" => {
                     #[allow(non_camel_case_types)]
                     struct ChangeKekSvc<T: KeyWrapService>(pub Arc<T>);
-                    impl<T: KeyWrapService> tonic::server::UnaryService<super::ChangeKekRequest> for ChangeKekSvc<T> {
+                    impl<
+                        T: KeyWrapService,
+                    > tonic::server::UnaryService<super::ChangeKekRequest>
+                    for ChangeKekSvc<T> {
                         type Response = super::ChangeKekResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ChangeKekRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ChangeKekRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as KeyWrapService>::change_kek(&inner, request).await };
+                            let fut = async move {
+                                <T as KeyWrapService>::change_kek(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -13378,8 +17101,14 @@ pub mod key_wrap_service_server {
                         let method = ChangeKekSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -13388,12 +17117,23 @@ pub mod key_wrap_service_server {
                 "/tally.v1.KeyWrapService/GetKek" => {
                     #[allow(non_camel_case_types)]
                     struct GetKekSvc<T: KeyWrapService>(pub Arc<T>);
-                    impl<T: KeyWrapService> tonic::server::UnaryService<super::GetKekRequest> for GetKekSvc<T> {
+                    impl<
+                        T: KeyWrapService,
+                    > tonic::server::UnaryService<super::GetKekRequest>
+                    for GetKekSvc<T> {
                         type Response = super::GetKekResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::GetKekRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetKekRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as KeyWrapService>::get_kek(&inner, request).await };
+                            let fut = async move {
+                                <T as KeyWrapService>::get_kek(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -13406,8 +17146,14 @@ pub mod key_wrap_service_server {
                         let method = GetKekSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
@@ -13416,12 +17162,23 @@ pub mod key_wrap_service_server {
                 "/tally.v1.KeyWrapService/ListKeks" => {
                     #[allow(non_camel_case_types)]
                     struct ListKeksSvc<T: KeyWrapService>(pub Arc<T>);
-                    impl<T: KeyWrapService> tonic::server::UnaryService<super::ListKeksRequest> for ListKeksSvc<T> {
+                    impl<
+                        T: KeyWrapService,
+                    > tonic::server::UnaryService<super::ListKeksRequest>
+                    for ListKeksSvc<T> {
                         type Response = super::ListKeksResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::ListKeksRequest>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListKeksRequest>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as KeyWrapService>::list_keks(&inner, request).await };
+                            let fut = async move {
+                                <T as KeyWrapService>::list_keks(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -13434,20 +17191,38 @@ pub mod key_wrap_service_server {
                         let method = ListKeksSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(accept_compression_encodings, send_compression_encodings)
-                            .apply_max_message_size_config(max_decoding_message_size, max_encoding_message_size);
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
                         let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(tonic::Status::GRPC_STATUS, (tonic::Code::Unimplemented as i32).into());
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
