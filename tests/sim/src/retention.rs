@@ -6,8 +6,8 @@ use crate::guards::Guard;
 use rand::RngExt as _;
 use tally_audit::event::EventBody;
 use tally_audit::merkle::{leaf_hash, root};
-use tally_domain::NodeName;
 use tally_domain::key::KeyRecord;
+use tally_domain::{NodeName, UnixMillis};
 use tally_ports::store::{ArchiveWrite, Cutoff, SegmentRow, ShrinkPass, Write, WriteBatch};
 use tally_signer::tombstones::KeyPage;
 
@@ -88,7 +88,9 @@ impl Cluster {
         let store = journal.as_store();
         let mut pass = ShrinkPass::new(Cutoff { before_entry: marks.archived, now });
         let mut batches = std::iter::from_fn(|| pass.next_batch(&store).expect("rows"));
-        if let Some(shrink) = batches.find(|batch| !batch.writes.is_empty()) {
+        if let Some(mut shrink) = batches.find(|batch| !batch.writes.is_empty()) {
+            // However fast the clock is, this must leave the tombstones of signatures alone.
+            shrink.writes.push(Write::Archive(ArchiveWrite::Expire { now: UnixMillis(u64::MAX), period_ms: 0 }));
             self.commit(node, shrink)?;
             self.history.count("shrink");
             if self.disabled_guard == Some(Guard::Tombstone) {

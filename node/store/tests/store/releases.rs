@@ -1,6 +1,7 @@
 //! The stores that each release has written lose nothing in the migration, the compaction or the downgrade.
 
-use crate::helpers::wait;
+use crate::contract::retention::apply_retention;
+use crate::helpers::{assert_commits, wait};
 use parking_lot::Mutex;
 use rusqlite::types::Value;
 use rusqlite::{Connection, Row};
@@ -8,8 +9,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use tally_audit::{Event, EventBody};
-use tally_domain::{RequestId, Tenant};
-use tally_ports::store::{Approvals as _, AttemptState, Outbox as _, Store as _, StoreError};
+use tally_domain::{Action, ActionKind, Intent, RequestId, Tenant, UnixMillis};
+use tally_ports::store::{
+    Approvals as _, ArchiveStore as _, ArchiveWrite, AttemptState, Outbox as _, Store as _, StoreError, Write,
+};
 use tally_store::replica::{Entry, Journal, Position, SCHEMA, Term};
 use tally_store::{Options, PREVIOUS_RELEASE, SqliteStore};
 use tempfile::TempDir;
@@ -24,8 +27,12 @@ struct Recorded(TempDir);
 
 impl Recorded {
     fn unpack(version: &str) -> Self {
+        Self::unpack_recording(version, "folder")
+    }
+
+    fn unpack_recording(version: &str, name: &str) -> Self {
         let dir = TempDir::new().unwrap();
-        let archive = tally_checkout::path(format!("tests/compat/{version}/folder.tar.gz"));
+        let archive = tally_checkout::path(format!("tests/compat/{version}/{name}.tar.gz"));
         let tar = Command::new("tar").arg("-xzf").arg(archive).args(["--no-same-owner", "-C"]).arg(dir.path()).status();
         assert!(tar.unwrap().success());
         Self(dir)
@@ -162,6 +169,26 @@ fn packed_stores_of_releases_are_read_and_keep_their_cells() {
             assert_same_cells(&path, &original);
         }
     }
+}
+
+#[test]
+fn the_tombstone_of_a_forward_that_was_stored_as_a_reveal_never_expires() {
+    let recorded = Recorded::unpack_recording("0.3.0", "clients");
+    let s = SqliteStore::open(&recorded.copy(1, "migrated")).unwrap();
+    let forward = s.log_entries(0, 1_000).unwrap().iter().find_map(|entry| {
+        let EventBody::IntentReceived { envelope, .. } = Event::from_entry(entry).unwrap().body else { return None };
+        Intent::read_unverified(&envelope).ok().filter(|intent| intent.action_kind() == ActionKind::Forward)
+    });
+    let forward = forward.unwrap();
+    assert_eq!(forward.expirable_since(), None);
+    let now = UnixMillis(2 * forward.not_before.0);
+    apply_retention(&s, now);
+    let tombstones = s.list_tombstones(None, 1_000).unwrap();
+    assert_commits(&s, Write::Archive(ArchiveWrite::Expire { now, period_ms: 0 }));
+    assert_eq!(s.list_tombstones(None, 1_000).unwrap(), tombstones);
+    let tombstone = s.tombstone((&forward.tenant, &forward.request_id)).unwrap().unwrap();
+    assert_eq!(tombstone.reserved_id.action, Action::Reveal);
+    assert_eq!(s.downgrade(), Ok(()));
 }
 
 #[test]

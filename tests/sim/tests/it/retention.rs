@@ -6,7 +6,8 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 use tally_domain::dsse::Envelope;
-use tally_domain::{Reason, RequestId, Scheme, Tenant};
+use tally_domain::time::TOMBSTONE_EXPIRY_MIN_MS;
+use tally_domain::{Reason, RequestId, Scheme, Tenant, UnixMillis};
 use tally_ports::store::rules::UNFINISHED_KEPT_MS;
 use tally_sim::journal::RequestKey;
 use tally_sim::shares::ShareChangeRun;
@@ -142,6 +143,57 @@ fn new_machines_pass_tombstones_on_and_would_sign_again_without_them() {
         assert_eq!(submit(&mut cluster, &[3, 2], &that).err(), is_copied.then_some(Reason::RequestIdConflict));
         assert_eq!(submit(&mut cluster, &[2, 3], &this) == Err(Reason::AlreadySigned), is_copied);
     }
+}
+
+/// Replaces node 3, whose two sources report these marks, in a cluster that has tombstones.
+fn synced_with_marks(genesis: &Genesis, marks: [u64; 2]) -> Cluster {
+    let mut cluster = Cluster::new(genesis, 0, Faults::NONE);
+    for id in 1..=3 {
+        submit(&mut cluster, &[1, 2, 3], &twins(genesis, id)[0]).unwrap();
+    }
+    cluster.apply_retention();
+    for (source, mark) in (1..).zip(marks) {
+        cluster.falsify_pages(&n(source), move |page| page.expiry_mark_ms = Some(mark));
+    }
+    cluster.assign_machine(&n(3)).unwrap();
+    activate(&mut cluster);
+    cluster.sync_state(&n(3));
+    cluster
+}
+
+fn edition_four() -> Genesis {
+    Genesis::from_world(World::new(3, 0, None).with_edition_four(), Scheme::Ed25519, 2, 7)
+}
+
+#[test]
+fn a_new_machine_takes_the_highest_expiry_mark_and_sends_it_after_its_last_tombstone() {
+    let genesis = edition_four();
+    for marks in [[5, 9], [9, 5]] {
+        let mut cluster = synced_with_marks(&genesis, marks);
+        let sent = std::rc::Rc::new(std::cell::Cell::new(0));
+        cluster.falsify_pages(&n(2), |_| {});
+        cluster.falsify_pages(&n(3), move |page| {
+            assert!(page.expiry_mark_ms.is_none() || sent.get() == 3);
+            sent.set(sent.get() + page.tombstones.len());
+        });
+        cluster.assign_machine(&n(1)).unwrap();
+        finish_sync(&mut cluster, 1);
+        assert_eq!(cluster.journal(&n(1)).archive_marks().expiry_mark, Some(UnixMillis(9)));
+    }
+}
+
+#[test]
+fn a_false_expiry_mark_is_capped_and_is_not_taken_before_edition_four() {
+    let genesis = edition_four();
+    let start = Cluster::new(&genesis, 0, Faults::NONE).now();
+    let cluster = synced_with_marks(&genesis, [u64::MAX, 5]);
+    let mark = cluster.journal(&n(3)).archive_marks().expiry_mark.unwrap();
+    assert!((start..=cluster.now()).contains(&mark.plus(TOMBSTONE_EXPIRY_MIN_MS)));
+    assert!(!cluster.journal(&n(3)).is_syncing());
+
+    let cluster = synced_with_marks(&TWO_OF_THREE, [5, 5]);
+    assert!(cluster.journal(&n(3)).is_syncing());
+    assert_eq!(cluster.journal(&n(3)).archive_marks().expiry_mark, None);
 }
 
 #[test]

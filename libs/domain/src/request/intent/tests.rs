@@ -182,6 +182,21 @@ fn an_exact_action_is_read_only_under_its_own_name_and_category() {
     }
 }
 
+#[test]
+fn only_plain_card_and_wrap_calls_can_expire() {
+    let names = ["generate_data_key", "wrap", "unwrap", "rewrap", "tokenize", "reveal", "tokenize_many", "reveal_many"];
+    for action in ActionKind::ALL {
+        let intent = match ActionKind::EXACT.contains(action) {
+            true => with_exact_action(action.to_exact(), b"abc"),
+            false => Intent { action: action.category(), ..sample() },
+        };
+        let can_expire = names.contains(&action.as_str());
+        assert_eq!(action.tombstone_can_expire(), can_expire, "{action:?}");
+        assert_eq!(intent.expirable_since(), can_expire.then_some(intent.not_before), "{action:?}");
+        assert_eq!(with_exact_action(ExactAction::new("later", action.category()), b"").expirable_since(), None);
+    }
+}
+
 /// Stored rows and cancellations have only the category, so the decisions about them must suit its exact actions too.
 #[test]
 fn an_exact_action_fits_its_category() {

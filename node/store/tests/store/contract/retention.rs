@@ -1,4 +1,4 @@
-//! Only archived entries leave the log, only finished requests shrink, and a tombstone closes its request ID for ever.
+//! Only archived entries leave the log, only finished requests shrink, and a tombstone closes its request ID.
 //! SQLite's writes are also replayed on a follower, whose tables must then be equal.
 
 use super::approvals::{not_rejected, put_verdict, wait_for};
@@ -36,17 +36,17 @@ fn cancel(n: u64) -> Write {
     Write::Approval(ApprovalWrite::Cancel(row))
 }
 
-fn inherit(reserved_id: ReserveId, outcome: TombstoneOutcome) -> Write {
+pub fn inherit(reserved_id: ReserveId, outcome: TombstoneOutcome) -> Write {
     let tombstone = Tombstone { reserved_id, outcome, inherited: false, first_entry: Some(1), result_entry: Some(2) };
     Write::Archive(ArchiveWrite::Inherit(Box::new(tombstone)))
 }
 
-fn tombstone(s: &dyn Store, n: u64) -> Option<Tombstone> {
+pub fn tombstone(s: &dyn Store, n: u64) -> Option<Tombstone> {
     s.tombstone((&tenant(), &request(n))).unwrap()
 }
 
 /// Archives, shrinks and drops everything so far.
-fn apply_retention(s: &dyn Store, now: UnixMillis) {
+pub fn apply_retention(s: &dyn Store, now: UnixMillis) {
     let end = s.log_size().unwrap() + 1;
     log(s, vec![], 2);
     assert_commits(s, mark(s.archive_marks().unwrap().archived..end));
