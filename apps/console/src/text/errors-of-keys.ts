@@ -27,6 +27,10 @@ export const errorsOfKeys = {
     "有节点丢失了该密钥的分片，须先修复。",
   ],
   REPAIR_NOT_ACCEPTED: ["A node's operator has not consented to the repair.", "有节点的运维人员尚未同意此次修复。"],
+  REQUEST_FORGOTTEN: [
+    "The call may have been carried out. The node no longer keeps request IDs of this age.",
+    "此调用可能已经执行。节点已不再保留这么早的请求 ID。",
+  ],
   ONE_TIME_KEY_GONE: [
     "A node's one-time key for the import is gone. The import must be requested again.",
     "某节点用于导入的一次性密钥已失效，须重新发起导入。",
