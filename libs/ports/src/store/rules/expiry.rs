@@ -21,7 +21,7 @@ pub enum ExpiryEdit<'a> {
 }
 
 /// Allows `edit`, which binds an ID to an intent that the store has no record of, unless it may have had one.
-pub fn bind<'a>(tables: &dyn Tables, id: &'a ReserveId, edit: Edit<'a>) -> Edits<'a> {
+pub fn admit<'a>(tables: &dyn Tables, id: &'a ReserveId, edit: Edit<'a>) -> Edits<'a> {
     let Some(not_before) = id.expirable_since else { return Ok(vec![edit]) };
     require(tables.expiry_mark()? < Some(not_before), Conflict::Forgotten)?;
     Ok(vec![edit, Edit::Expiry(ExpiryEdit::PutRequestTime((&id.tenant, &id.request), not_before))])

@@ -9,7 +9,7 @@ use tally_domain::time::UnixMillis;
 
 pub fn reserve<'a>(tables: &dyn Tables, id: &'a ReserveId) -> Edits<'a> {
     let request = (&id.tenant, &id.request);
-    let Some(stored) = tables.request(request)? else { return expiry::bind(tables, id, Edit::Store) };
+    let Some(stored) = tables.request(request)? else { return expiry::admit(tables, id, Edit::Store) };
     if stored.reserved_id.intent_digest == id.intent_digest {
         return set_refusal(tables, request, &stored.state, None, id.at);
     }
@@ -23,7 +23,7 @@ pub fn reserve<'a>(tables: &dyn Tables, id: &'a ReserveId) -> Edits<'a> {
             || previous_activity.has_verdict),
         Conflict::RequestDigest,
     )?;
-    expiry::bind(tables, id, Edit::ReplaceIntent(id))
+    expiry::admit(tables, id, Edit::ReplaceIntent(id))
 }
 
 /// Frees a request ID if no action has been taken for it.
