@@ -14,7 +14,12 @@ pub(crate) enum Message {
     Hello { nonce: [u8; 32], about: [u8; 32] },
     /// A message of the threshold protocol. `echo` is the hash of all hellos as the sender received them. It exposes a
     /// member that sent different hellos to different members (S-3.17).
-    Protocol { echo: [u8; 32], bytes: Vec<u8> },
+    Protocol {
+        echo: [u8; 32],
+        /// Up to 200 KiB, which serde would otherwise visit byte by byte. The encoding is the same.
+        #[serde(with = "serde_bytes")]
+        bytes: Vec<u8>,
+    },
     /// An encoded signed message: a vote, or a key record's signature.
     Statement(Vec<u8>),
     /// A released partial signature.
@@ -55,11 +60,9 @@ impl Message {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut out = vec![VERSION];
         // Encoding to memory of types without maps, floats or unsized sequences cannot fail; an empty message would
         // be refused by the receiver.
-        out.extend(postcard::to_stdvec(self).unwrap_or_default());
-        out
+        postcard::to_stdvec(&(VERSION, self)).unwrap_or_default()
     }
 
     /// Reads exactly one message; `None` for anything else, trailing bytes included.
@@ -86,6 +89,14 @@ pub(crate) fn echo(hellos: &std::collections::BTreeMap<tally_domain::PartyIndex,
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_protocol_message_has_the_bytes_that_every_release_sends() {
+        let message = Message::Protocol { echo: [7; 32], bytes: vec![0xff; 300] };
+        let bytes = [&[1, 1][..], &[7; 32], &[0xac, 2], &[0xff; 300]].concat();
+        assert_eq!(message.encode(), bytes);
+        assert_eq!(Message::decode(&bytes), Some(message));
+    }
 
     #[test]
     fn trailing_bytes_other_versions_and_garbage_are_refused() {

@@ -1,8 +1,6 @@
-//! Arithmetic on blocks of 128 bits: the keyed hash, the checksum in GF(2^128), and transposition (sections 3 and 8.2).
+//! Arithmetic on blocks of 128 bits: the checksum in GF(2^128), and transposition (section 8.2).
 
-use sha2::{Digest as _, Sha256};
 use subtle::Choice;
-use tally_domain::Digest;
 
 /// 16 bytes, read as a little-endian integer.
 pub(crate) type Block = u128;
@@ -17,12 +15,6 @@ pub(crate) const OT_BLOCKS: usize = 4;
 
 /// The 640 bits that one base OT is extended to.
 pub(crate) type Column = [Block; OT_BLOCKS + 1];
-
-/// F of section 3.
-pub(crate) fn keyed_hash(key: &Digest, index: u16, part: u8, value: Block) -> [u8; 32] {
-    let hash = Sha256::new().chain_update(key.0).chain_update(index.to_be_bytes()).chain_update([part]);
-    hash.chain_update(value.to_le_bytes()).finalize().into()
-}
 
 /// The two blocks of a hash.
 pub(crate) fn halves(hash: [u8; 32]) -> [Block; 2] {
@@ -52,15 +44,14 @@ impl Checksum {
 
     /// Evaluates all four products at once by Horner's rule. The table holds secrets, but only public bits index it.
     pub(crate) fn of(&self, column: &Column) -> Block {
-        let [blocks @ .., mask] = column;
-        let sum_of =
-            |set: usize| blocks.iter().enumerate().filter(|(n, _)| set >> n & 1 == 1).fold(0, |s, (_, v)| s ^ v);
-        let sums: [Block; 1 << OT_BLOCKS] = std::array::from_fn(sum_of);
+        let [v1, v2, v3, v4, mask] = *column;
+        let with = |sum: Block| [sum, sum ^ v1, sum ^ v2, sum ^ v1 ^ v2];
+        let sums = [with(0), with(v3), with(v4), with(v3 ^ v4)];
         let mut high: Block = 0;
         let mut low: Block = 0;
         for set in self.factors_with_bit {
             high = high << 1 ^ low >> 127;
-            low = low << 1 ^ sums.get(usize::from(set)).copied().unwrap_or_default();
+            low = low << 1 ^ sums.as_flattened().get(usize::from(set)).copied().unwrap_or_default();
         }
         // X^128 = X^7 + X^2 + X + 1. Multiplying by that overflows by a few bits, which are reduced in the same way.
         let high = high ^ high >> 127 ^ high >> 126 ^ high >> 121;

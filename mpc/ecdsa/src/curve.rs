@@ -1,7 +1,7 @@
 //! Scalars and points of secp256k1, and their encodings (section 3).
 
+use crate::scalar::reduce_once;
 use k256::elliptic_curve::PrimeField as _;
-use k256::elliptic_curve::ops::Reduce as _;
 use k256::elliptic_curve::point::{AffineCoordinates as _, DecompressPoint as _};
 use k256::{AffinePoint, FieldBytes, ProjectivePoint, Scalar};
 use rand_core::CryptoRng;
@@ -14,8 +14,13 @@ pub(crate) const POINT_BYTES: usize = 33;
 const EVEN: u8 = 2;
 
 /// Reduces 32 bytes modulo the order. The bias is negligible only because the order is within 2^129 of 2^256.
+#[inline(always)]
 pub(crate) fn reduce(bytes: [u8; SCALAR_BYTES]) -> Scalar {
-    Scalar::reduce(&FieldBytes::from(bytes))
+    let mut limbs = [0; 4];
+    for (limb, bytes) in limbs.iter_mut().rev().zip(bytes.as_chunks().0) {
+        *limb = u64::from_be_bytes(*bytes);
+    }
+    reduce_once(limbs, false)
 }
 
 pub(crate) fn random_bytes<const N: usize, R: CryptoRng + ?Sized>(rng: &mut R) -> [u8; N] {

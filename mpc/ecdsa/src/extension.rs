@@ -2,9 +2,10 @@
 //! challenge taken from a hash.
 
 use crate::base_ot::{AliceSeeds, BobSeeds};
-use crate::block::{BASE_OTS, BLOCK_BYTES, Block, Checksum, Column, OT_BLOCKS, bits, halves, keyed_hash, transpose};
+use crate::block::{BASE_OTS, BLOCK_BYTES, Block, Checksum, Column, OT_BLOCKS, bits, halves, transpose};
 use crate::check::{Abort, Check};
 use crate::curve::reduce;
+use crate::keyed_hash::keyed_hashes;
 use crate::secrets::declassify;
 use crate::wire::Reader;
 use k256::Scalar;
@@ -33,13 +34,13 @@ impl ExtensionId {
         Self(hash.field(&[bob.get(), alice.get()]).finish())
     }
 
-    /// The pseudorandom generator, which expands the seed of a base OT to a column.
-    pub(crate) fn generator(&self) -> impl Fn(u16, Block) -> Column + use<> {
+    /// The pseudorandom generator, which expands the seed of each base OT to a column.
+    pub(crate) fn expand(&self, seeds: impl ExactSizeIterator<Item = Block>) -> Zeroizing<Vec<Column>> {
         let key = TaggedHash::new("tally/v1/ecdsa/extension/prg").field(&self.0.0).finish();
-        move |index, seed| {
-            let [[v1, v2], [v3, v4], [v5, _]] = [0, 1, 2].map(|part| halves(keyed_hash(&key, index, part, seed)));
+        keyed_hashes(&key, seeds, |parts| {
+            let [[v1, v2], [v3, v4], [v5, _]] = parts.map(halves);
             [v1, v2, v3, v4, v5]
-        }
+        })
     }
 
     /// Hashes the matrix U, and derives the checksum from it. Bob must not know the checksum before U is fixed.
@@ -90,11 +91,9 @@ impl Rows {
     }
 
     /// The pads of each row, after `offset` is added to the row.
-    pub(crate) fn pads(&self, offset: Block) -> impl Iterator<Item = Pads> {
-        let pads = move |(index, row): (u16, &Block)| {
-            [0, 1, 2].map(|part| reduce(keyed_hash(&self.transcript, index, part, row ^ offset)))
-        };
-        (0..=u16::MAX).zip(&self.rows).map(pads)
+    pub(crate) fn pads(&self, offset: Block) -> Zeroizing<Vec<Pads>> {
+        let rows = self.rows.iter().map(|row| row ^ offset);
+        keyed_hashes(&self.transcript, rows, |[first, second, mask]| [reduce(*first), reduce(*second), reduce(*mask)])
     }
 }
 
@@ -130,14 +129,13 @@ pub(crate) fn column(bytes: &[u8; COLUMN_BYTES]) -> Column {
 
 /// Bob's step, with the random column `x`. Returns his OTs and his message.
 pub(crate) fn extend(id: &ExtensionId, seeds: &BobSeeds, x: Column) -> (Box<BobOts>, Vec<u8>) {
-    let expand = id.generator();
-    let mut t = Zeroizing::new(Vec::with_capacity(BASE_OTS));
+    let t = id.expand(seeds.0.iter().map(|[first, _]| *first));
+    let others = id.expand(seeds.0.iter().map(|[_, second]| *second));
     let mut message = Vec::with_capacity(COLUMNS_BYTES + CHECKSUMS_BYTES);
-    for (index, [first, second]) in (0..=u16::MAX).zip(&seeds.0) {
-        let kept = expand(index, *first);
-        let other = expand(index, *second);
-        message.extend(kept.iter().zip(other).zip(x).flat_map(|((kept, other), x)| (kept ^ other ^ x).to_le_bytes()));
-        t.push(kept);
+    for (kept, other) in t.iter().zip(others.iter()) {
+        for ((kept, other), x) in kept.iter().zip(other).zip(&x) {
+            message.extend_from_slice(&(kept ^ other ^ x).to_le_bytes());
+        }
     }
     let (columns_hash, checksum) = id.challenge(&message);
     let checksums: Vec<u8> = [&x].into_iter().chain(t.iter()).flat_map(|v| checksum.of(v).to_le_bytes()).collect();
@@ -156,20 +154,16 @@ pub(crate) fn receive(
     bob: PartyIndex,
     message: &Message<'_>,
 ) -> Result<AliceOts, Abort> {
-    let expand = id.generator();
     let (columns_hash, checksum) = id.challenge(message.columns);
     let mut checksums = message.checksums.as_chunks().0.iter().map(|bytes| Block::from_le_bytes(*bytes));
     let checksum_of_x = checksums.next().ok_or(Abort::Misuse)?;
     let received = message.columns.as_chunks().0.iter().map(column).zip(checksums);
-    let own = (0..=u16::MAX).zip(&seeds.seeds).zip(bits(seeds.delta));
-    let mut q = Zeroizing::new(Vec::with_capacity(BASE_OTS));
+    let mut q = id.expand(seeds.seeds.iter().copied());
     let mut differences = 0;
-    for (((index, seed), bit), (u, checksum_of_t)) in own.zip(received) {
+    for ((column, bit), (u, checksum_of_t)) in q.iter_mut().zip(bits(seeds.delta)).zip(received) {
         let if_set = |block: Block| Block::conditional_select(&0, &block, bit);
-        let mut column = expand(index, *seed);
         column.iter_mut().zip(u).for_each(|(block, u)| *block ^= if_set(u));
-        differences |= checksum.of(&column) ^ checksum_of_t ^ if_set(checksum_of_x);
-        q.push(column);
+        differences |= checksum.of(column) ^ checksum_of_t ^ if_set(checksum_of_x);
     }
     Check::Extension.require(bob, differences.ct_eq(&0))?;
     Ok(AliceOts { delta: seeds.delta, rows: Rows::new(&q, &columns_hash, message.checksums) })

@@ -20,10 +20,12 @@ mod block;
 mod check;
 mod curve;
 mod extension;
+mod keyed_hash;
 pub mod keygen;
 mod opening;
 mod pairing;
 pub mod presign;
+mod scalar;
 mod secrets;
 mod share;
 #[cfg(test)]

@@ -42,5 +42,6 @@ pub(crate) fn lagrange(me: PartyIndex, peers: impl Iterator<Item = PartyIndex>) 
         peers.map(abscissa).fold((Scalar::ONE, Scalar::ONE), |(numerator, denominator), x| {
             (numerator * x, denominator * (x - abscissa(me)))
         });
-    denominator.invert().into_option().map(|inverse| numerator * inverse)
+    // The indices are public.
+    denominator.invert_vartime().into_option().map(|inverse| numerator * inverse)
 }

@@ -7,10 +7,11 @@
 use crate::check::{Abort, Check};
 use crate::curve::{SCALAR_BYTES, encode_scalar, reduce};
 use crate::extension::{AliceOts, BobOts, OTS, Pads};
+use crate::scalar::{add, add_if, sum_of_products};
 use crate::wire::{Body, Reader, body};
 use k256::Scalar;
 use std::sync::LazyLock;
-use subtle::{ConditionallySelectable as _, ConstantTimeEq as _};
+use subtle::ConstantTimeEq as _;
 use tally_domain::digest::TaggedHash;
 use tally_domain::{Digest, PartyIndex};
 use zeroize::Zeroizing;
@@ -36,8 +37,9 @@ pub(crate) struct Message<'a> {
 
 impl<'a> Message<'a> {
     pub(crate) fn read(reader: &mut Reader<'a>) -> Result<Self, Abort> {
-        let (matrix, matrix_bytes) = reader.with_bytes(|reader| {
-            (0..OTS).map(|_| Ok([reader.scalar()?, reader.scalar()?, reader.scalar()?])).collect()
+        let mut matrix = vec![Pads::default(); OTS];
+        let ((), matrix_bytes) = reader.with_bytes(|reader| {
+            matrix.as_flattened_mut().iter_mut().try_for_each(|entry| reader.scalar().map(|scalar| *entry = scalar))
         })?;
         Ok(Self { matrix, matrix_bytes, eta: reader.scalar()?, mu: reader.bytes()? })
     }
@@ -54,40 +56,36 @@ impl Challenge {
     }
 
     pub(crate) fn combine(&self, [first, second, mask]: &Pads) -> Scalar {
-        let [theta_0, theta_1] = &self.0;
-        theta_0 * first + theta_1 * second + mask
+        add(&sum_of_products(self.0.iter().zip([first, second])), mask)
     }
 }
 
 /// μ of section 8.3: the hash of each row's combination.
 pub(crate) fn mu(transcript: &Digest, combinations: impl Iterator<Item = Scalar>) -> Digest {
     let mut bytes = Zeroizing::new(Vec::with_capacity(OTS * SCALAR_BYTES));
-    combinations.for_each(|combination| bytes.extend(encode_scalar(&combination)));
+    combinations.for_each(|combination| bytes.extend_from_slice(&encode_scalar(&combination)));
     TaggedHash::new("tally/v1/ecdsa/vole/mu").field(&transcript.0).field(&bytes).finish()
 }
 
 /// The sums of the first two entries of the rows, weighted by the gadget.
 pub(crate) fn weighted_sums(rows: &[Pads]) -> Products {
-    let add = |[sum_0, sum_1]: Products, ([first, second, _], weight): (&Pads, &Scalar)| {
-        [sum_0 + weight * first, sum_1 + weight * second]
-    };
-    rows.iter().zip(GADGET.iter()).fold([Scalar::ZERO; 2], add)
+    let firsts = rows.iter().map(|[first, ..]| first);
+    let seconds = rows.iter().map(|[_, second, _]| second);
+    [sum_of_products(firsts.zip(GADGET.iter())), sum_of_products(seconds.zip(GADGET.iter()))]
 }
 
 /// Bob's scalar χ.
 pub(crate) fn bob_scalar(ots: &BobOts) -> Scalar {
-    let term = |(weight, choice)| Scalar::conditional_select(&Scalar::ZERO, weight, choice);
-    GADGET.iter().zip(ots.choices()).map(term).sum()
+    GADGET.iter().zip(ots.choices()).fold(Scalar::ZERO, |sum, (weight, choice)| add_if(&sum, weight, choice))
 }
 
 /// Alice's step. `inputs` are her two inputs and a random mask. Returns her shares and her message.
 pub(crate) fn send(ots: &AliceOts, inputs: &Pads) -> (Products, Body) {
-    let mut pads = Zeroizing::new(Vec::with_capacity(OTS));
-    pads.extend(ots.rows.pads(0));
+    let pads = ots.rows.pads(0);
     let mut matrix = Vec::with_capacity(OTS * inputs.len() * SCALAR_BYTES);
-    for (for_zero, for_one) in pads.iter().zip(ots.rows.pads(ots.delta)) {
+    for (for_zero, for_one) in pads.iter().zip(ots.rows.pads(ots.delta).iter()) {
         for ((for_zero, for_one), input) in for_zero.iter().zip(for_one).zip(inputs) {
-            matrix.extend(encode_scalar(&(*for_zero - for_one + input)));
+            matrix.extend_from_slice(&encode_scalar(&add(&(for_zero - for_one), input)));
         }
     }
     let challenge = Challenge::new(&ots.rows.transcript, &matrix);
@@ -99,16 +97,15 @@ pub(crate) fn send(ots: &AliceOts, inputs: &Pads) -> (Products, Body) {
 /// Bob's step: checks Alice's message, and returns his shares. A failure tells Alice something about his choices, which
 /// serve only this presignature.
 pub(crate) fn receive(ots: &BobOts, alice: PartyIndex, message: &Message<'_>) -> Result<Products, Abort> {
-    let mut rows = Zeroizing::new(Vec::with_capacity(OTS));
-    for ((mut row, corrections), choice) in ots.rows.pads(0).zip(&message.matrix).zip(ots.choices()) {
+    let mut rows = ots.rows.pads(0);
+    for ((row, corrections), choice) in rows.iter_mut().zip(&message.matrix).zip(ots.choices()) {
         for (pad, correction) in row.iter_mut().zip(corrections) {
-            *pad += Scalar::conditional_select(&Scalar::ZERO, correction, choice);
+            *pad = add_if(pad, correction, choice);
         }
-        rows.push(row);
     }
     let challenge = Challenge::new(&ots.rows.transcript, message.matrix_bytes);
-    let combination =
-        |(row, choice)| challenge.combine(row) - Scalar::conditional_select(&Scalar::ZERO, &message.eta, choice);
+    let minus_eta = -message.eta;
+    let combination = |(row, choice)| add_if(&challenge.combine(row), &minus_eta, choice);
     let mu = mu(&ots.rows.transcript, rows.iter().zip(ots.choices()).map(combination));
     Check::Multiplication.require(alice, mu.0.ct_eq(message.mu))?;
     Ok(weighted_sums(&rows))

@@ -1,10 +1,14 @@
-//! The arithmetic of the two consistency checks equals its definition.
+//! The arithmetic of the engine equals its definition.
 
 use super::rounds::{random_block, rng};
 use crate::block::{BASE_OTS, Block, Checksum, Column, OT_BLOCKS, bits, transpose};
-use crate::curve::reduce;
+use crate::curve::{random_bytes, random_scalar, reduce};
 use crate::extension::{OTS, Rows};
+use crate::keyed_hash::{keyed_hash, keyed_hashes};
+use crate::scalar::{add, add_if, sum_of_products};
 use crate::vole::Challenge;
+use k256::elliptic_curve::ops::Reduce as _;
+use k256::{FieldBytes, Scalar};
 use std::f64::consts::PI;
 use tally_domain::Digest;
 use tally_domain::digest::TaggedHash;
@@ -97,4 +101,59 @@ fn the_ots_give_80_bits_by_the_bound_of_section_13_1() {
     let log_w = 256.0 + f64::from(u32::try_from(OTS).unwrap()) * mean_factor.log2();
     let bits = 1.0 - log_w / 2.0;
     assert!(bits >= 80.0, "{bits} bits");
+}
+
+#[test]
+fn hashes_in_lanes_equal_single_hashes() {
+    let rng = &mut rng(1);
+    for count in [0, 1, 7, 8, 9, 23, OTS] {
+        let key = Digest(random_bytes(rng));
+        let random = std::iter::repeat_with(|| random_block(rng));
+        let values = Vec::from_iter([0, Block::MAX].into_iter().chain(random).take(count));
+        let single = Vec::from_iter((0..).zip(&values).map(|(index, value)| keyed_hash(&key, index, *value)));
+        assert_eq!(*keyed_hashes(&key, values.into_iter(), |parts| *parts), single, "{count} values");
+    }
+}
+
+/// Every integer whose limbs are zero, all ones, or within one of the order's. Random limbs never pass a carry on.
+fn extreme_integers() -> Vec<[u8; 32]> {
+    let order = [u64::MAX, u64::MAX - 1, 0xbaae_dce6_af48_a03b, 0xbfd2_5e8c_d036_4141];
+    let integers = order.into_iter().fold(vec![Vec::new()], |prefixes: Vec<Vec<u8>>, limb| {
+        let limbs = std::collections::BTreeSet::from([0, u64::MAX, limb - 1, limb, limb.wrapping_add(1)]);
+        limbs.iter().flat_map(|limb| prefixes.iter().map(|prefix| [prefix, &limb.to_be_bytes()[..]].concat())).collect()
+    });
+    integers.into_iter().map(|bytes| bytes.try_into().unwrap()).collect()
+}
+
+#[test]
+fn scalars_are_reduced_as_by_the_library() {
+    for bytes in extreme_integers() {
+        assert_eq!(reduce(bytes), Scalar::reduce(&FieldBytes::from(bytes)));
+    }
+}
+
+#[test]
+fn sums_and_products_of_scalars_are_those_of_the_library() {
+    let rng = &mut rng(1);
+    let random = (0..32).map(|_| random_scalar(rng));
+    let scalars = Vec::from_iter(extreme_integers().into_iter().map(reduce).chain(random));
+    for a in &scalars {
+        for b in &scalars {
+            assert_eq!([add(a, b), sum_of_products([(a, b)].into_iter())], [a + b, a * b]);
+        }
+        assert_eq!([0, 1].map(|bit| add_if(&Scalar::ONE, a, bit.into())), [Scalar::ONE, Scalar::ONE + a]);
+    }
+}
+
+/// The last step of the reduction carries only for a result near zero, so each sum is steered to a chosen result.
+#[test]
+fn a_sum_of_products_reaches_every_extreme_result() {
+    let rng = &mut rng(1);
+    for (result, count) in extreme_integers().into_iter().map(reduce).flat_map(|r| [(r, 0), (r, 1), (r, OTS)]) {
+        let largest = -Scalar::ONE;
+        let a = random_scalar(rng);
+        let b = (result - Scalar::from(count as u64)) * a.invert().unwrap();
+        let pairs = std::iter::repeat_n((&largest, &largest), count).chain([(&a, &b)]);
+        assert_eq!(sum_of_products(pairs), result);
+    }
 }

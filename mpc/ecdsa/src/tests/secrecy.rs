@@ -68,8 +68,8 @@ fn no_pad_repeats_across_rows_columns_directions_or_presignatures() {
         let message = Reader::whole(party(bob), &begun.extension, extension::Message::read).unwrap();
         let parties = (party(alice), party(bob));
         let ots = signers.pairing(alice, bob).receive_extension(&session, parties, &begun.id.0, &message).unwrap();
-        let alices = ots.rows.pads(0).zip(ots.rows.pads(ots.delta));
-        for (j, ((for_zero, for_one), bobs)) in alices.zip(begun.ots.rows.pads(0)).enumerate() {
+        let alices = std::iter::zip(ots.rows.pads(0).to_vec(), ots.rows.pads(ots.delta).to_vec());
+        for (j, ((for_zero, for_one), bobs)) in alices.zip(begun.ots.rows.pads(0).to_vec()).enumerate() {
             assert_eq!(bobs, if x[j / 128] >> (j % 128) & 1 == 1 { for_one } else { for_zero });
             pads.extend(for_zero.iter().chain(&for_one).map(encode_scalar));
         }
@@ -85,11 +85,11 @@ fn equal_seeds_and_equal_rows_give_different_pads() {
     let ids = [(1, 1, 1, 2), (2, 1, 1, 2), (1, 2, 1, 2), (1, 1, 2, 1), (1, 1, 3, 2), (1, 1, 1, 3)];
     let blocks = ids.into_iter().flat_map(|(session, pairing, bob, alice)| {
         let id = ExtensionId::new(&Digest([session; 32]), &Digest([pairing; 32]), party(bob), party(alice));
-        (0..128).flat_map(move |index| id.generator()(index, 0))
+        id.expand([0; 128].into_iter()).concat()
     });
     assert_eq!(count_distinct(blocks), 6 * 128 * 5);
     let rows = [(1, 1), (2, 1), (1, 2)].map(|(hash, checksums)| Rows::new(&[], &Digest([hash; 32]), &[checksums]));
-    let pads = rows.iter().flat_map(|rows| rows.pads(0)).flatten();
+    let pads = rows.iter().flat_map(|rows| rows.pads(0).concat());
     assert_eq!(count_distinct(pads.map(|pad| encode_scalar(&pad))), 3 * 512 * 3);
 }
 

@@ -44,9 +44,8 @@ impl<'a> Bob<'a> {
 
     fn respond(&mut self, checksum: &Checksum) {
         let x = self.round.state(CHEATER).0.peers[&party(VICTIM)].ots.x;
-        let expand = self.id.generator();
         let seeds = with_secrets(self.signers.pairing(CHEATER, VICTIM), |secrets| secrets.bob.0.clone());
-        let t = seeds.into_iter().zip(0..).map(|([seed, _], index)| expand(index, seed));
+        let t = self.id.expand(seeds.into_iter().map(|[seed, _]| seed)).to_vec();
         let checksums: Vec<u8> = [x].into_iter().chain(t).flat_map(|v| checksum.of(&v).to_le_bytes()).collect();
         self.round.forge(COLUMNS.end, &checksums);
     }

@@ -43,7 +43,7 @@ impl Alice {
     fn respond(&mut self, challenge: &Challenge) {
         let state = &self.round.state(CHEATER).state;
         let eta = challenge.combine(&[state.own.k, state.own.sk, *state.peers[&party(VICTIM)].mask]);
-        let mu = vole::mu(&self.ots.rows.transcript, self.ots.rows.pads(0).map(|row| challenge.combine(&row)));
+        let mu = vole::mu(&self.ots.rows.transcript, self.ots.rows.pads(0).iter().map(|row| challenge.combine(row)));
         self.round.forge(offsets::ETA, &[encode_scalar(&eta), mu.0].concat());
     }
 }
