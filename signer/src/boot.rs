@@ -2,8 +2,8 @@
 //! HSM.
 
 use tally_audit::event::{Event, EventBody};
-use tally_domain::boot::BootCert;
-use tally_domain::dsse::{Envelope, Signature, SigningKey, pae};
+use tally_domain::boot::{BootCert, SignedMessage};
+use tally_domain::dsse::{Envelope, LoadedKey, Signature, SigningKey, pae};
 use tally_domain::restored::Start;
 use tally_domain::{ClusterId, Incarnation, NodeName, UnixMillis};
 
@@ -15,21 +15,21 @@ pub struct BootIdentity {
     pub node: NodeName,
     /// The number of this start of the node.
     pub incarnation: Incarnation,
-    key: SigningKey,
+    key: LoadedKey,
     cert: Envelope,
 }
 
 /// A boot key that the HSM identity has not certified yet.
 pub struct UncertifiedBootKey {
     cert: BootCert,
-    key: SigningKey,
+    key: LoadedKey,
 }
 
 impl UncertifiedBootKey {
     /// Takes 32 fresh random bytes as the boot key of this start.
     pub fn new(cluster: ClusterId, node: NodeName, incarnation: Incarnation, seed: &[u8; 32]) -> Self {
-        let key = SigningKey::ed25519(seed);
-        Self { cert: BootCert { cluster, node, incarnation, boot_key: key.verifying_key() }, key }
+        let key = LoadedKey::new(seed);
+        Self { cert: BootCert { cluster, node, incarnation, boot_key: key.plain().verifying_key() }, key }
     }
 
     /// The bytes that the identity key signs.
@@ -52,12 +52,17 @@ impl UncertifiedBootKey {
 impl BootIdentity {
     /// The boot key, which signs this node's messages.
     pub fn key(&self) -> &SigningKey {
-        &self.key
+        self.key.plain()
+    }
+
+    /// As [`SignedMessage::sign`] with this key and certificate, but faster.
+    pub fn sign(&self, payload_type: &str, body: Vec<u8>) -> SignedMessage {
+        SignedMessage { signed: Some(self.key.seal(payload_type, body)), boot_cert: Some(self.cert.clone()) }
     }
 
     /// Identifies this start, in the form that peers store.
     pub fn start(&self) -> Start {
-        Start::from_boot_key(self.incarnation, &self.key.verifying_key())
+        Start::from_boot_key(self.incarnation, &self.key().verifying_key())
     }
 
     /// The boot key's certificate.

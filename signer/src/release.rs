@@ -103,7 +103,7 @@ impl UnreleasedPartial {
         ReleasedPartial {
             combiner: self.combiner,
             partial: self.partial,
-            certificate: self.certified.certificate().clone(),
+            certificate: self.certified.into_certificate(),
         }
     }
 }

@@ -323,8 +323,8 @@ pub fn combine(
 /// `PROTOCOL_VIOLATION` if the result fails verification.
 pub fn check(bytes: &[u8], sign_request: &SignRequest, roster: &Roster) -> Result<SignResult, Refusal> {
     let error = || Refusal::new(Reason::ProtocolViolation).with("round", "complete");
-    let result = SignResult::decode(bytes).map_err(|_| error())?;
-    let certificate = result.certificate.clone().ok_or_else(error)?;
+    let mut result = SignResult::decode(bytes).map_err(|_| error())?;
+    let certificate = result.certificate.take().ok_or_else(error)?;
     // The signers may have been replaced since. Their old identity keys alone cannot forge a result, because the
     // signature must verify too.
     let verified =
@@ -349,7 +349,7 @@ pub fn check(bytes: &[u8], sign_request: &SignRequest, roster: &Roster) -> Resul
         result.iter_signatures().map(|(wire, ..)| signature_from_wire(record.scheme, wire)).collect();
     let rebuilt =
         build(sign_request, &result.rule, &signatures.ok_or_else(error)?, certificate).map_err(|_| error())?;
-    if rebuilt.encode_to_vec() == bytes { Ok(result) } else { Err(error()) }
+    if rebuilt.encode_to_vec() == bytes { Ok(rebuilt) } else { Err(error()) }
 }
 
 fn signature_to_wire(signature: &Signature) -> WireSignature {

@@ -56,6 +56,9 @@ pub(super) async fn collect_votes(
     ballot: &mut Ballot,
 ) -> Result<(), NoVote> {
     let mut voters = ballot.missing_voters();
+    if voters.is_empty() {
+        return Ok(());
+    }
     let body = ballot.body().to_bytes();
     let mut requests = Vec::new();
     let mut conflicts = Vec::new();

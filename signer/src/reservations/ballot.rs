@@ -53,20 +53,20 @@ pub fn vote_body(reserved: &ReservedPermit, binding: &SessionBinding) -> VoteBod
 /// whole batch if another request holds any of the reserved ranges.
 pub fn vote(body: &VoteBody, boot: &BootIdentity, now: UnixMillis) -> (SignedMessage, WriteBatch) {
     use prost::Message as _;
-    let message = body.sign(boot.key(), boot.cert());
+    let (message, mut batch) = repeatable_vote(body, boot, now);
     let attempt = AttemptId { tenant: body.tenant.clone(), request: body.request_id, attempt: body.attempt };
-    let vote = Write::Vote { attempt, message: message.encode_to_vec(), body: body.to_bytes() };
-    let entry = boot.log_entry(now, EventBody::Voted { vote: message.clone() });
-    (
-        message,
-        WriteBatch { writes: reservation_write(body).into_iter().chain([vote]).collect(), log_entries: vec![entry] },
-    )
+    batch.writes.push(Write::Vote { attempt, message: message.encode_to_vec(), body: body.to_bytes() });
+    (message, batch)
 }
 
-/// The write that stores a vote's limit reservations, if it has any.
-pub(super) fn reservation_write(body: &VoteBody) -> Option<Write> {
-    let reservations = body.reservations.clone()?;
-    Some(Write::ReserveBudget { tenant: body.tenant.clone(), claimant: body.claimant(), reservations })
+/// Like [`vote`], for a voter that stores only the reservations, and not the attempt.
+pub(super) fn repeatable_vote(body: &VoteBody, boot: &BootIdentity, now: UnixMillis) -> (SignedMessage, WriteBatch) {
+    let message = boot.sign(VOTE_TYPE, body.to_bytes());
+    let entry = boot.log_entry(now, EventBody::Voted { vote: message.clone() });
+    let reserve =
+        |reservations| Write::ReserveBudget { tenant: body.tenant.clone(), claimant: body.claimant(), reservations };
+    let writes = Vec::from_iter(body.reservations.clone().map(reserve));
+    (message, WriteBatch { writes, log_entries: vec![entry] })
 }
 
 /// Collects votes: those of S, and where a limit applies those of a quorum of all voters.
@@ -118,6 +118,10 @@ impl CertifiedVote {
     /// The votes.
     pub fn certificate(&self) -> &QuorumCertificate {
         &self.certificate
+    }
+
+    pub(crate) fn into_certificate(self) -> QuorumCertificate {
+        self.certificate
     }
 }
 
@@ -227,14 +231,15 @@ impl Ballot {
     }
 
     /// Returns the certified content and the votes, for a session or for a home node's work.
-    pub(super) fn into_certificate(self, now: UnixMillis) -> Result<(VoteBody, QuorumCertificate), BallotError> {
+    pub(super) fn into_certificate(mut self, now: UnixMillis) -> Result<(VoteBody, QuorumCertificate), BallotError> {
         if !self.is_complete() {
             return Err(BallotError::Missing);
         }
         if !self.body.reservations.as_ref().is_none_or(|reservations| reservations.is_valid_at(now)) {
             return Err(BallotError::Expired);
         }
-        let votes = self.signer_votes().into_iter().chain(self.non_signer_votes()).collect();
+        let mut votes: Vec<_> = self.body.signers.iter().filter_map(|signer| self.votes.remove(signer)).collect();
+        votes.extend(self.votes.into_values());
         Ok((self.body, QuorumCertificate { votes }))
     }
 

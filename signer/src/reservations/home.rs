@@ -12,7 +12,7 @@ use crate::approval::{self, ApprovalQuery, PermittedBy};
 use crate::boot::BootIdentity;
 use crate::denial::permitting_rule;
 use crate::intent::VerifiedIntent;
-use crate::reservations::ballot::{BadVote, Ballot, BallotError, reservation_write, vote};
+use crate::reservations::ballot::{BadVote, Ballot, BallotError, repeatable_vote, vote};
 use crate::reservations::voter::{ReservationError, check};
 use prost::Message as _;
 use tally_audit::event::EventBody;
@@ -202,9 +202,7 @@ impl HomeReservation {
         if boot.node == self.task.home {
             return vote(&self.body, boot, now);
         }
-        let message = self.body.sign(boot.key(), boot.cert());
-        let entry = boot.log_entry(now, EventBody::Voted { vote: message.clone() });
-        (message, WriteBatch { writes: reservation_write(&self.body).into_iter().collect(), log_entries: vec![entry] })
+        repeatable_vote(&self.body, boot, now)
     }
 
     /// Opens a ballot with the home node's own vote, which is already durable.

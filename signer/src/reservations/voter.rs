@@ -2,9 +2,8 @@
 //! the current time. The store detects conflicts with other reservations, in the transaction that writes the vote.
 
 use crate::boot::BootIdentity;
-use crate::reservations::ballot::{SessionBinding, reservation_write, vote_body};
+use crate::reservations::ballot::{SessionBinding, repeatable_vote, vote_body};
 use crate::sign_permit::Permit;
-use tally_audit::event::EventBody;
 use tally_domain::boot::SignedMessage;
 use tally_domain::reservation::{BucketLedger, Claimant, ISSUED_AT_TOLERANCE_MS, ReservationConflict};
 use tally_domain::time::format_duration;
@@ -191,9 +190,7 @@ impl NonSignerVote {
     /// Signs the vote. Also returns the write batch that must be durable before the vote is sent. A repeated request
     /// gets the same vote.
     pub fn vote(&self, boot: &BootIdentity, now: UnixMillis) -> (SignedMessage, WriteBatch) {
-        let message = self.body.sign(boot.key(), boot.cert());
-        let entry = boot.log_entry(now, EventBody::Voted { vote: message.clone() });
-        (message, WriteBatch { writes: reservation_write(&self.body).into_iter().collect(), log_entries: vec![entry] })
+        repeatable_vote(&self.body, boot, now)
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::net::wire;
 use parking_lot::Mutex;
 use tally_audit::merkle::leaf_hash;
-use tally_domain::restored::LastLogEntry;
+use tally_domain::restored::{LAST_ENTRY_TYPE, LastLogEntry};
 use tally_proto::v1;
 use tally_signer::boot::BootIdentity;
 use tally_store::SqliteStore;
@@ -20,7 +20,7 @@ impl LastWritten {
         let (index, entry) = store.last_written_entry()?;
         if signed.as_ref().is_none_or(|(signed_index, _)| *signed_index != index) {
             let position = LastLogEntry { index, hash: leaf_hash(&entry) };
-            *signed = Some((index, wire::signed_message_to_proto(&position.sign(boot.key(), boot.cert()))));
+            *signed = Some((index, wire::signed_message_to_proto(&boot.sign(LAST_ENTRY_TYPE, position.to_bytes()))));
         }
         signed.as_ref().map(|(_, message)| message.clone())
     }

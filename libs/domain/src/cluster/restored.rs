@@ -82,10 +82,14 @@ impl TryFrom<&StartBody> for Start {
 }
 
 impl LastLogEntry {
+    /// The bytes that are signed as [`LAST_ENTRY_TYPE`].
+    pub fn to_bytes(&self) -> Vec<u8> {
+        LastLogEntryBody { index: self.index, hash: self.hash.0.to_vec() }.encode_to_vec()
+    }
+
     /// Signs the message with the node's boot key.
     pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> SignedMessage {
-        let body = LastLogEntryBody { index: self.index, hash: self.hash.0.to_vec() };
-        SignedMessage::sign(LAST_ENTRY_TYPE, body.encode_to_vec(), boot_key, boot_cert)
+        SignedMessage::sign(LAST_ENTRY_TYPE, self.to_bytes(), boot_key, boot_cert)
     }
 
     /// Verifies a node's signed message. Returns the boot certificate that it was signed under, and the log position.

@@ -5,6 +5,7 @@
 
 use crate::base::digest::Digest;
 use crate::crypto::{ecdsa_p256, ed25519};
+use aws_lc_rs::signature::Ed25519KeyPair;
 use ed25519_dalek::Signer as _;
 pub use tally_formats::{Envelope, Signature};
 use zeroize::Zeroizing;
@@ -187,9 +188,51 @@ impl SigningKey {
     }
 }
 
+/// An Ed25519 key that signs many envelopes. AWS-LC gives the same bytes as [`SigningKey`], and is faster once it has
+/// loaded the key.
+pub struct LoadedKey {
+    plain: SigningKey,
+    loaded: Option<Ed25519KeyPair>,
+    key_id: String,
+}
+
+impl LoadedKey {
+    /// Loads a key from 32 secret bytes.
+    pub fn new(seed: &[u8; 32]) -> Self {
+        let plain = SigningKey::ed25519(seed);
+        let key_id = plain.verifying_key().to_string();
+        Self { plain, loaded: Ed25519KeyPair::from_seed_unchecked(seed).ok(), key_id }
+    }
+
+    /// The same key, outside AWS-LC.
+    pub fn plain(&self) -> &SigningKey {
+        &self.plain
+    }
+
+    /// As [`SigningKey::seal`], which it uses if AWS-LC cannot allocate memory.
+    pub fn seal(&self, payload_type: &str, payload: Vec<u8>) -> Envelope {
+        let Some(Ok(signature)) = self.loaded.as_ref().map(|key| key.try_sign(&pae(payload_type, &payload))) else {
+            return self.plain.seal(payload_type, payload);
+        };
+        let signature = Signature { key_id: self.key_id.clone(), signature: signature.as_ref().to_vec() };
+        Envelope { payload, payload_type: payload_type.into(), signatures: vec![signature] }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn loaded_key_seals_the_same_bytes_as_the_plain_one() {
+        for case in 0..=u8::MAX {
+            let seed = Digest::of(&[case]).0;
+            let key = LoadedKey::new(&seed);
+            let payload = vec![case; 3 * usize::from(case)];
+            assert!(key.loaded.as_ref().unwrap().try_sign(&payload).is_ok());
+            assert_eq!(key.seal("t", payload.clone()), SigningKey::ed25519(&seed).seal("t", payload));
+        }
+    }
 
     /// The example of the DSSE specification.
     #[test]
