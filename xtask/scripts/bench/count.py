@@ -37,10 +37,14 @@ def observe(cluster: Contender, name: str, seconds: int, perf_arguments: list[st
     """Runs a row's workload, with perf attached during the measured window."""
     if name in THRESHOLD:
         workload, method = cluster.signing(THRESHOLD[name][1]), "Sign"
-        cluster.warm_up(workload)
     else:
         _, workload, method = SINGLE_NODE[name]
-    return cluster.cost(workload, method, seconds, perf.attached(perf_arguments, cluster.processes()))
+    # perf gives up if a thread ends while it attaches, as the idle threads of an earlier run would.
+    cluster.restart()
+    with perf.attached(perf_arguments, cluster.processes()) as observer:
+        if name in THRESHOLD:
+            cluster.warm_up(workload)
+        return cluster.cost(workload, method, seconds, observer)
 
 
 def measure(cluster: Contender, name: str, arguments: argparse.Namespace) -> Figures:
@@ -58,7 +62,6 @@ def measure(cluster: Contender, name: str, arguments: argparse.Namespace) -> Fig
     with perf.allocation_events(cluster.pids[0]) as events:
         window = run_with([*stat, events])
     figures["allocations"] = sum(perf.counts(file).values()) / window["calls"]
-    cluster.restart()
     return figures
 
 

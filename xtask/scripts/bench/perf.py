@@ -5,31 +5,39 @@ import re
 import signal
 import subprocess
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 
 ALLOCATING_FUNCTIONS = ("malloc", "calloc", "realloc", "posix_memalign")
 
 
+def obeys(perf: subprocess.Popen[bytes], order: bytes) -> bool:
+    assert perf.stdin and perf.stdout
+    perf.stdin.write(order + b"\n")
+    return b"ack" in perf.stdout.readline()
+
+
 @contextmanager
-def attached(arguments: list[str], pids: set[int]) -> Iterator[None]:
-    """Runs `perf stat` or `perf record` for exactly the duration of the block. Starting and ending it takes longer."""
+def enabled(perf: subprocess.Popen[bytes]) -> Iterator[None]:
+    has_started = obeys(perf, b"enable")
+    yield
+    if not (has_started and obeys(perf, b"disable")):
+        raise SystemExit("perf ended during the measurement")
+
+
+@contextmanager
+def attached(arguments: list[str], pids: set[int]) -> Iterator[AbstractContextManager[None]]:
+    """Starts `perf stat` or `perf record`, which can take seconds. It measures only within the yielded context."""
     command = ["perf", *arguments, f"--pid={','.join(map(str, pids))}", "--delay=-1", "--control=fd:0,1"]
     pipe = subprocess.PIPE
     with subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, bufsize=0) as perf:
-
-        def send(order: bytes) -> None:
-            assert perf.stdin and perf.stdout
-            perf.stdin.write(order + b"\n")
-            if b"ack" not in perf.stdout.readline():
-                raise SystemExit(f"perf failed: {perf.communicate()[1].decode()}")
-
+        if not obeys(perf, b"ping"):
+            raise SystemExit(f"perf cannot attach: {perf.communicate()[1].decode()}")
         try:
-            send(b"enable")
-            yield
-            send(b"disable")
+            yield enabled(perf)
         finally:
             perf.send_signal(signal.SIGINT)
+            # If its input closed first, perf would leave the recording unfinished.
             perf.wait()
 
 
