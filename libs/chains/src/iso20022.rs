@@ -46,6 +46,7 @@ mod nesting;
 mod pain001;
 mod parties;
 mod terms;
+mod tree;
 mod value;
 mod xml;
 
@@ -77,15 +78,17 @@ pub(crate) fn payment_as(edition: Edition, content: &[u8]) -> Result<PaymentFact
     if content.is_empty() {
         return Err(ChainError::Empty);
     }
-    let document = xml::read(content)?;
-    if edition >= Edition::Four {
-        encoding::check_long_declaration(content)?;
-    }
-    let nesting = if edition >= Edition::Four { nesting::check(&document) } else { Ok(()) };
-    // An unsupported element is the better explanation, so it is reported first.
-    let facts = pain001::facts(edition, document)?;
-    nesting?;
-    Ok(facts)
+    xml::read(content, |document| {
+        if edition >= Edition::Four {
+            encoding::check_long_declaration(content)?;
+        }
+        let nesting = if edition >= Edition::Four { nesting::check(document) } else { Ok(()) };
+        // An unsupported element is the better explanation, so it is reported first.
+        let facts = pain001::facts(edition, document)?;
+        nesting?;
+        Ok(facts)
+    })
+    .map_err(ChainError::from)
 }
 
 pub(crate) fn decode(edition: Edition, scheme: Scheme, content: &[u8]) -> Result<Decoded, ChainError> {

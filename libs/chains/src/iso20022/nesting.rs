@@ -2,7 +2,7 @@
 //! an element by its name would act on them, although no rule has seen them.
 
 use super::fault::{BadPayment, Fault};
-use super::xml::Element;
+use super::tree::Element;
 use std::collections::BTreeSet;
 
 /// The elements that say what is paid, from where, to where and how. The schemas of versions 03, 09 and 11 allow none
@@ -19,13 +19,13 @@ const WRAPPERS: [&str; 2] = ["Amt", "Id"];
 
 /// Refuses a part of a payment that is inside anything but such parts and their wrappers. Recursion is bounded by
 /// [`super::DEPTH_MAX`].
-pub(super) fn check(document: &Element) -> Result<(), BadPayment> {
+pub(super) fn check(document: Element<'_>) -> Result<(), BadPayment> {
     check_part(&PAYMENT_PARTS.split(' ').collect(), document)
 }
 
-fn check_part(parts: &BTreeSet<&str>, part: &Element) -> Result<(), BadPayment> {
-    part.children.iter().try_for_each(|child| {
-        if parts.contains(child.name.as_str()) || WRAPPERS.contains(&child.name.as_str()) {
+fn check_part(parts: &BTreeSet<&str>, part: Element<'_>) -> Result<(), BadPayment> {
+    part.children().try_for_each(|child| {
+        if parts.contains(child.name) || WRAPPERS.contains(&child.name) {
             check_part(parts, child)
         } else {
             reject_parts(parts, child)
@@ -33,10 +33,10 @@ fn check_part(parts: &BTreeSet<&str>, part: &Element) -> Result<(), BadPayment> 
     })
 }
 
-fn reject_parts(parts: &BTreeSet<&str>, element: &Element) -> Result<(), BadPayment> {
-    element.children.iter().try_for_each(|child| {
-        if parts.contains(child.name.as_str()) {
-            Err(child.fault(Fault::Unknown { element: child.name.clone(), within: element.name.clone() }))
+fn reject_parts(parts: &BTreeSet<&str>, element: Element<'_>) -> Result<(), BadPayment> {
+    element.children().try_for_each(|child| {
+        if parts.contains(child.name) {
+            Err(child.fault(Fault::Unknown { element: child.name.to_owned(), within: element.name.to_owned() }))
         } else {
             reject_parts(parts, child)
         }

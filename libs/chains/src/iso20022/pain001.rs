@@ -7,8 +7,8 @@ use super::fault::{BadPayment, Fault, excerpt};
 use super::fields::{Fields, unsupported_attribute};
 use super::parties::{PARTY_INFORMATIONAL, account, agent, agent_in_words, party};
 use super::terms::Terms;
+use super::tree::Element;
 use super::value::{self, Decimal};
-use super::xml::Element;
 use tally_domain::facts::{Amount, CreditTransfer, PaymentBlock, PaymentFacts};
 use tally_domain::{Currency, Edition, phrase};
 
@@ -55,9 +55,9 @@ impl Version {
 }
 
 /// Reads `Document`.
-pub(super) fn facts(edition: Edition, mut document: Element) -> Result<PaymentFacts, BadPayment> {
+pub(super) fn facts(edition: Edition, mut document: Element<'_>) -> Result<PaymentFacts, BadPayment> {
     let version = version(&document)?;
-    document.attributes.clear();
+    document.attributes = &[];
     let initiation = Fields::read(document, |document| document.required("CstmrCdtTrfInitn"))?;
     Fields::read(initiation, |initiation| {
         let header = header(initiation.required("GrpHdr")?)?;
@@ -73,13 +73,13 @@ pub(super) fn facts(edition: Edition, mut document: Element) -> Result<PaymentFa
     })
 }
 
-fn version(document: &Element) -> Result<Version, BadPayment> {
+fn version(document: &Element<'_>) -> Result<Version, BadPayment> {
     let namespace_error = |found: &str| document.fault(Fault::Namespace { found: excerpt(found) });
     if document.name != "Document" {
-        return Err(namespace_error(&document.name));
+        return Err(namespace_error(document.name));
     }
     let mut version = None;
-    for (name, value) in &document.attributes {
+    for (name, value) in document.attributes {
         if name == "xmlns" {
             version = match value.strip_prefix(NAMESPACE) {
                 // 002.03 and 003.03 are the German banks' subsets.
@@ -102,7 +102,7 @@ struct Header {
     totals: Totals,
 }
 
-fn header(element: Element) -> Result<Header, BadPayment> {
+fn header(element: Element<'_>) -> Result<Header, BadPayment> {
     Fields::read(element, |header| {
         let message_id = value::id(&header.required("MsgId")?)?;
         let created = value::date_time(&header.required("CreDtTm")?)?;
@@ -124,7 +124,7 @@ struct Totals {
 }
 
 impl Totals {
-    fn read(fields: &mut Fields, count: Option<u64>) -> Result<Self, BadPayment> {
+    fn read(fields: &mut Fields<'_>, count: Option<u64>) -> Result<Self, BadPayment> {
         let sum = fields.optional("CtrlSum")?.as_ref().map(value::sum).transpose()?;
         Ok(Self { within: fields.name(), line: fields.line(), count, sum })
     }
@@ -155,7 +155,7 @@ struct RunningTotals {
 
 impl RunningTotals {
     /// Checks that the currency equals that of the file's first transfer.
-    fn check_currency(&mut self, currency: Currency, element: &Element) -> Result<(), BadPayment> {
+    fn check_currency(&mut self, currency: Currency, element: &Element<'_>) -> Result<(), BadPayment> {
         let first = *self.currency.get_or_insert(currency);
         if first == currency {
             return Ok(());
@@ -171,7 +171,7 @@ struct Reader {
 }
 
 impl Reader {
-    fn block(&mut self, element: Element) -> Result<PaymentBlock, BadPayment> {
+    fn block(&mut self, element: Element<'_>) -> Result<PaymentBlock, BadPayment> {
         Fields::read(element, |block| {
             let id = value::id(&block.required("PmtInfId")?)?;
             let transfer = phrase!("payment.method", "only transfers (`TRF` and `TRA`) are supported; cheques are not");
@@ -187,8 +187,11 @@ impl Reader {
             // Whether the debits are booked as one, and for whom the debtor pays.
             block.skip_informational(&["BtchBookg", "UltmtDbtr"])?;
             let RunningTotals { count, sum, .. } = self.running;
-            let transfers = block.one_or_more("CdtTrfTxInf")?.into_iter().map(|element| self.transfer(element, &terms));
-            let transfers = transfers.collect::<Result<Vec<_>, _>>()?;
+            let elements = block.one_or_more("CdtTrfTxInf")?;
+            let mut transfers = Vec::with_capacity(elements.len().min(TRANSFERS_MAX));
+            for element in elements {
+                transfers.push(self.transfer(element, &terms)?);
+            }
             if let Some(currency) = self.running.currency {
                 totals.check(currency, self.running.count - count, self.running.sum - sum)?;
             }
@@ -196,13 +199,13 @@ impl Reader {
         })
     }
 
-    fn execution(&self, element: Element) -> Result<String, BadPayment> {
+    fn execution(&self, element: Element<'_>) -> Result<String, BadPayment> {
         match self.version {
-            Version::V03 if element.children.iter().any(|e| matches!(e.name.as_str(), "Dt" | "DtTm")) => {
+            Version::V03 if element.children().any(|e| matches!(e.name, "Dt" | "DtTm")) => {
                 Err(element.fault(Fault::DateInElement))
             }
             Version::V03 => value::date(&element),
-            Version::V09OrV11 if element.has_text() && element.children.is_empty() => {
+            Version::V09OrV11 if element.has_text() && element.children().next().is_none() => {
                 Err(element.fault(Fault::BareDate { given: excerpt(element.text.trim()) }))
             }
             Version::V09OrV11 => Fields::read(element, |choice| match choice.optional("DtTm")? {
@@ -212,7 +215,7 @@ impl Reader {
         }
     }
 
-    fn transfer(&mut self, element: Element, block: &Terms) -> Result<CreditTransfer, BadPayment> {
+    fn transfer(&mut self, element: Element<'_>, block: &Terms) -> Result<CreditTransfer, BadPayment> {
         Fields::read(element, |transfer| {
             let end_to_end_id = Fields::read(transfer.required("PmtId")?, |ids| {
                 ids.skip_informational(&["InstrId", "UETR"])?;
@@ -246,7 +249,7 @@ impl Reader {
         })
     }
 
-    fn add(&mut self, element: &Element) -> Result<Amount, BadPayment> {
+    fn add(&mut self, element: &Element<'_>) -> Result<Amount, BadPayment> {
         let (currency, amount) = value::amount(element)?;
         self.running.check_currency(currency, element)?;
         self.running.count += 1;

@@ -3,8 +3,8 @@
 use super::fault::{BadPayment, Fault};
 use super::fields::Fields;
 use super::pain001::Version;
+use super::tree::Element;
 use super::value;
-use super::xml::Element;
 use tally_domain::{Account, Agent, Currency, Edition, phrase};
 
 /// Longest code of a clearing system (`ExternalClearingSystemIdentification1Code`).
@@ -25,7 +25,7 @@ const BANKGIRO: &str = "BGNR";
 pub(super) const PARTY_INFORMATIONAL: [&str; 4] = ["PstlAdr", "Id", "CtryOfRes", "CtctDtls"];
 
 /// `Nm` of a party, if it has one.
-pub(super) fn party(element: Element) -> Result<Option<String>, BadPayment> {
+pub(super) fn party(element: Element<'_>) -> Result<Option<String>, BadPayment> {
     Fields::read(element, |party| {
         party.skip_informational(&PARTY_INFORMATIONAL)?;
         party.optional("Nm")?.as_ref().map(value::name).transpose()
@@ -35,7 +35,7 @@ pub(super) fn party(element: Element) -> Result<Option<String>, BadPayment> {
 /// Reads an account and its currency, if stated. The bank converts the amounts if their currency differs.
 pub(super) fn account(
     edition: Edition,
-    element: Element,
+    element: Element<'_>,
     bank: Option<&Agent>,
 ) -> Result<(Account, Option<Currency>), BadPayment> {
     Fields::read(element, |account| {
@@ -51,7 +51,11 @@ pub(super) fn account(
 }
 
 /// Reads a bank's BIC and clearing number. Returns `None` if the file gives neither, for example with `NOTPROVIDED`.
-pub(super) fn agent(edition: Edition, version: Version, element: Option<Element>) -> Result<Option<Agent>, BadPayment> {
+pub(super) fn agent(
+    edition: Edition,
+    version: Version,
+    element: Option<Element<'_>>,
+) -> Result<Option<Agent>, BadPayment> {
     let Some(element) = element else { return Ok(None) };
     let institution = Fields::read(element, |agent| agent.required("FinInstnId"))?;
     Fields::read(institution, |institution| {
@@ -78,21 +82,22 @@ pub(super) fn agent(edition: Edition, version: Version, element: Option<Element>
 }
 
 /// The texts of a bank's name, address and LEI. A bank may route a transfer by them if it has nothing else.
-pub(super) fn agent_in_words(agent: &Element) -> String {
+pub(super) fn agent_in_words(agent: &Element<'_>) -> String {
     let mut words = Vec::new();
-    let mut pending = vec![agent];
+    let mut pending = vec![*agent];
     while let Some(element) = pending.pop() {
         words.push(element.text.trim());
-        pending.extend(element.children.iter().rev().filter(|child| child.name != "Othr"));
+        let children: Vec<_> = element.children().filter(|child| child.name != "Othr").collect();
+        pending.extend(children.into_iter().rev());
     }
     words.retain(|text| !text.is_empty());
     words.join(", ")
 }
 
 /// Reads a bank's member number in a clearing system. The file may omit the name of the system.
-fn clearing(edition: Edition, element: Element, bic: Option<&Agent>) -> Result<Agent, BadPayment> {
+fn clearing(edition: Edition, element: Element<'_>, bic: Option<&Agent>) -> Result<Agent, BadPayment> {
     Fields::read(element, |clearing| {
-        let code = |system: &mut Fields| match system.optional("Prtry")? {
+        let code = |system: &mut Fields<'_>| match system.optional("Prtry")? {
             Some(proprietary) => system_code(edition, &proprietary),
             None => system_code(edition, &system.required("Cd")?),
         };
@@ -110,7 +115,7 @@ fn clearing(edition: Edition, element: Element, bic: Option<&Agent>) -> Result<A
     })
 }
 
-fn system_code(edition: Edition, element: &Element) -> Result<String, BadPayment> {
+fn system_code(edition: Edition, element: &Element<'_>) -> Result<String, BadPayment> {
     if edition < Edition::Four {
         return value::code(element, SYSTEM_MAX_CHARS);
     }
@@ -128,7 +133,7 @@ fn without_spaces(number: &str) -> String {
 
 /// Reads a non-IBAN account. It is either a bank's own account number, optionally marked as BBAN, or a Swedish
 /// Bankgirot number, which can point to an account at any bank.
-fn other_account(edition: Edition, element: Element, bank: Option<&Agent>) -> Result<Account, BadPayment> {
+fn other_account(edition: Edition, element: Element<'_>, bank: Option<&Agent>) -> Result<Account, BadPayment> {
     Fields::read(element, |other| {
         let scheme = other.optional("SchmeNm")?.map(|scheme| {
             Fields::read(scheme, |scheme| match scheme.optional("Prtry")? {

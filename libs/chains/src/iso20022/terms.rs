@@ -4,8 +4,8 @@
 use super::fault::{BadPayment, Fault};
 use super::fields::Fields;
 use super::pain001::Version;
+use super::tree::Element;
 use super::value;
-use super::xml::Element;
 use tally_domain::facts::PaymentTerms;
 use tally_domain::phrase;
 
@@ -38,11 +38,12 @@ struct PaymentType {
 }
 
 impl Terms {
-    pub(super) fn read(fields: &mut Fields, version: Version) -> Result<Self, BadPayment> {
+    pub(super) fn read(fields: &mut Fields<'_>, version: Version) -> Result<Self, BadPayment> {
         let kind = fields.optional("PmtTpInf")?.map(|e| (e.line, e));
         let kind = kind.map(|(line, element)| Ok((PaymentType::read(element, version)?, line))).transpose()?;
-        let bearer =
-            |e: &Element| value::one_of(e, &CHARGES, phrase!("payment.charges", "`DEBT`, `CRED`, `SHAR` or `SLEV`"));
+        let bearer = |e: &Element<'_>| {
+            value::one_of(e, &CHARGES, phrase!("payment.charges", "`DEBT`, `CRED`, `SHAR` or `SLEV`"))
+        };
         let charges = fields.optional("ChrgBr")?.map(|e| Ok((bearer(&e)?, e.line))).transpose()?;
         Ok(Self { kind, charges })
     }
@@ -69,7 +70,7 @@ fn own_or_inherited<T: Clone + Default>(
 }
 
 impl PaymentType {
-    fn read(element: Element, version: Version) -> Result<Self, BadPayment> {
+    fn read(element: Element<'_>, version: Version) -> Result<Self, BadPayment> {
         Fields::read(element, |kind| {
             let priority = kind.optional("InstrPrty")?;
             let priority = priority
@@ -110,7 +111,7 @@ fn is_tracking(service: &str) -> bool {
 }
 
 /// A code of the standard, or one that the bank has agreed with its customer, with `Prtry:` before it.
-fn read_code_choice(element: Element, max: usize) -> Result<String, BadPayment> {
+fn read_code_choice(element: Element<'_>, max: usize) -> Result<String, BadPayment> {
     Fields::read(element, |choice| match choice.optional("Prtry")? {
         Some(proprietary) => Ok(format!("Prtry:{}", value::id(&proprietary)?)),
         None => value::code(&choice.required("Cd")?, max),

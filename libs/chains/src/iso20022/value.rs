@@ -2,7 +2,8 @@
 
 use super::fault::{BadPayment, Fault, excerpt};
 use super::fields::{reject_attributes, unsupported_attribute};
-use super::xml::{Element, SPACE};
+use super::tree::Element;
+use super::xml::SPACE;
 use tally_domain::account::{BadIban, HiddenChar};
 use tally_domain::{Account, Currency, Edition, Phrase, phrase};
 use time::Month;
@@ -49,44 +50,50 @@ impl Decimal {
 }
 
 /// The text of an element that has nothing but text.
-pub(super) fn text_only(element: &Element) -> Result<&str, BadPayment> {
+pub(super) fn text_only<'a>(element: &Element<'a>) -> Result<&'a str, BadPayment> {
     reject_attributes(element)?;
     leaf_text(element)
 }
 
-fn leaf_text(element: &Element) -> Result<&str, BadPayment> {
-    match element.children.first() {
-        Some(child) => Err(child.fault(Fault::Unknown { element: child.name.clone(), within: element.name.clone() })),
-        None => Ok(&element.text),
+fn leaf_text<'a>(element: &Element<'a>) -> Result<&'a str, BadPayment> {
+    match element.children().next() {
+        Some(child) => {
+            Err(child.fault(Fault::Unknown { element: child.name.to_owned(), within: element.name.to_owned() }))
+        }
+        None => Ok(element.text),
     }
 }
 
 /// Returns the fault for a malformed value.
-pub(super) fn invalid(element: &Element, want: Phrase) -> BadPayment {
-    let name = element.name.clone();
-    element.fault(match HiddenChar::first(&element.text) {
+pub(super) fn invalid(element: &Element<'_>, want: Phrase) -> BadPayment {
+    let name = element.name.to_owned();
+    element.fault(match HiddenChar::first(element.text) {
         Some(character) => Fault::Hidden { element: name, character },
-        None => Fault::Value { element: name, given: excerpt(&element.text), want },
+        None => Fault::Value { element: name, given: excerpt(element.text), want },
     })
 }
 
 /// Parses the element's text with `read`. `want` describes the expected format for the error message.
-pub(super) fn value<T>(element: &Element, want: Phrase, read: impl FnOnce(&str) -> Option<T>) -> Result<T, BadPayment> {
+pub(super) fn value<T>(
+    element: &Element<'_>,
+    want: Phrase,
+    read: impl FnOnce(&str) -> Option<T>,
+) -> Result<T, BadPayment> {
     read(text_only(element)?).ok_or_else(|| invalid(element, want))
 }
 
 /// Reads human-readable text of at most 35 characters.
-pub(super) fn id(element: &Element) -> Result<String, BadPayment> {
+pub(super) fn id(element: &Element<'_>) -> Result<String, BadPayment> {
     display_text(element, 35, phrase!("payment.id", "1 to 35 characters in one line"))
 }
 
 /// Reads human-readable text of at most 140 characters.
-pub(super) fn name(element: &Element) -> Result<String, BadPayment> {
+pub(super) fn name(element: &Element<'_>) -> Result<String, BadPayment> {
     display_text(element, 140, phrase!("payment.name", "1 to 140 characters in one line"))
 }
 
 /// A code of at most that many upper-case letters and digits.
-pub(super) fn code(element: &Element, max: usize) -> Result<String, BadPayment> {
+pub(super) fn code(element: &Element<'_>, max: usize) -> Result<String, BadPayment> {
     value(element, phrase!("payment.code", "a code of upper-case letters and digits, not too long"), |s| {
         let plain = s.bytes().all(|b| b.is_ascii_uppercase() || b.is_ascii_digit());
         ((1..=max).contains(&s.len()) && plain).then(|| s.to_owned())
@@ -94,12 +101,12 @@ pub(super) fn code(element: &Element, max: usize) -> Result<String, BadPayment> 
 }
 
 /// One of these codes.
-pub(super) fn one_of(element: &Element, codes: &[&str], want: Phrase) -> Result<String, BadPayment> {
+pub(super) fn one_of(element: &Element<'_>, codes: &[&str], want: Phrase) -> Result<String, BadPayment> {
     value(element, want, |s| codes.contains(&s).then(|| s.to_owned()))
 }
 
 /// An account by its IBAN. Bundle edition 1 does not check the country code or the country's IBAN length.
-pub(super) fn iban(element: &Element, edition: Edition) -> Result<Account, BadPayment> {
+pub(super) fn iban(element: &Element<'_>, edition: Edition) -> Result<Account, BadPayment> {
     let given = text_only(element)?;
     let edition_one = Account::iban(given).filter(|_| edition == Edition::One);
     let invalid = |why| element.fault(Fault::Iban { given: excerpt(given), why });
@@ -108,7 +115,7 @@ pub(super) fn iban(element: &Element, edition: Edition) -> Result<Account, BadPa
 
 /// Recognises an IBAN in a field for other account numbers. A value with its country's length and structure but wrong
 /// check digits is rejected as a typo.
-pub(super) fn iban_in_other_id(element: &Element) -> Result<Option<Account>, BadPayment> {
+pub(super) fn iban_in_other_id(element: &Element<'_>) -> Result<Option<Account>, BadPayment> {
     let given = text_only(element)?;
     let plain: String = given.chars().filter(|c| !matches!(c, ' ' | '-' | '.' | '/')).collect();
     match Account::registered_iban(&plain.to_ascii_uppercase()) {
@@ -119,21 +126,21 @@ pub(super) fn iban_in_other_id(element: &Element) -> Result<Option<Account>, Bad
 }
 
 /// The currency of this code.
-pub(super) fn currency(element: &Element, code: &str) -> Result<Currency, BadPayment> {
+pub(super) fn currency(element: &Element<'_>, code: &str) -> Result<Currency, BadPayment> {
     Currency::parse(code).ok_or_else(|| element.fault(Fault::UnknownCurrency { code: excerpt(code) }))
 }
 
 /// The currency that an element names.
-pub(super) fn read_currency(element: &Element) -> Result<Currency, BadPayment> {
+pub(super) fn read_currency(element: &Element<'_>) -> Result<Currency, BadPayment> {
     currency(element, text_only(element)?)
 }
 
 /// Reads a positive amount in minor units, with its currency.
-pub(super) fn amount(element: &Element) -> Result<(Currency, u128), BadPayment> {
+pub(super) fn amount(element: &Element<'_>) -> Result<(Currency, u128), BadPayment> {
     if let Some((other, _)) = element.attributes.iter().find(|(name, _)| name != "Ccy") {
         return Err(unsupported_attribute(element, other));
     }
-    let missing = || element.fault(Fault::Missing { element: "Ccy", within: element.name.clone() });
+    let missing = || element.fault(Fault::Missing { element: "Ccy", within: element.name.to_owned() });
     let (_, code) = element.attributes.first().ok_or_else(missing)?;
     let currency = currency(element, code)?;
     let text = leaf_text(element)?;
@@ -156,12 +163,12 @@ pub(super) fn amount(element: &Element) -> Result<(Currency, u128), BadPayment> 
 const DECIMAL_FORM: Phrase = phrase!("payment.decimal", "digits with at most one point, 18 digits at most");
 
 /// A sum, in a currency that is not known yet.
-pub(super) fn sum(element: &Element) -> Result<Decimal, BadPayment> {
+pub(super) fn sum(element: &Element<'_>) -> Result<Decimal, BadPayment> {
     value(element, DECIMAL_FORM, Decimal::parse)
 }
 
 /// A count.
-pub(super) fn count(element: &Element) -> Result<u64, BadPayment> {
+pub(super) fn count(element: &Element<'_>) -> Result<u64, BadPayment> {
     value(element, phrase!("payment.count", "1 to 15 digits"), |s| {
         let digits = (1..=COUNT_DIGITS_MAX).contains(&s.len()) && s.bytes().all(|b| b.is_ascii_digit());
         s.parse().ok().filter(|_| digits)
@@ -169,7 +176,7 @@ pub(super) fn count(element: &Element) -> Result<u64, BadPayment> {
 }
 
 /// A date, with or without a time zone.
-pub(super) fn date(element: &Element) -> Result<String, BadPayment> {
+pub(super) fn date(element: &Element<'_>) -> Result<String, BadPayment> {
     value(element, phrase!("payment.date", "a date such as 2026-11-23"), |s| {
         let date = s.trim_matches(SPACE);
         // YYYY-MM-DD has 10 characters.
@@ -179,7 +186,7 @@ pub(super) fn date(element: &Element) -> Result<String, BadPayment> {
 }
 
 /// A date and time, with or without a time zone.
-pub(super) fn date_time(element: &Element) -> Result<String, BadPayment> {
+pub(super) fn date_time(element: &Element<'_>) -> Result<String, BadPayment> {
     value(element, phrase!("payment.time", "a date and time such as 2026-11-21T22:01:00Z"), |s| {
         let time = s.trim_matches(SPACE);
         is_date_time(time).then(|| time.to_owned())
@@ -188,9 +195,9 @@ pub(super) fn date_time(element: &Element) -> Result<String, BadPayment> {
 
 /// Reads text that is displayed verbatim. Rejects control characters, which could forge a log line, and bidirectional
 /// controls, which could make one name look like another.
-fn display_text(element: &Element, max_chars: usize, want: Phrase) -> Result<String, BadPayment> {
+fn display_text(element: &Element<'_>, max_chars: usize, want: Phrase) -> Result<String, BadPayment> {
     let text = text_only(element)?;
-    let name = || element.name.clone();
+    let name = || element.name.to_owned();
     let is_bidi = |c: &char| matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     if let Some(bidi) = text.chars().find(is_bidi) {
         return Err(element.fault(Fault::Hidden { element: name(), character: HiddenChar(bidi) }));

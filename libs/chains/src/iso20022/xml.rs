@@ -3,6 +3,7 @@
 
 use super::encoding;
 use super::fault::{BadPayment, EXCERPT_MAX_CHARS, Fault, excerpt};
+use super::tree::{Element, Tree};
 use quick_xml::Reader;
 use quick_xml::errors::SyntaxError;
 use quick_xml::events::{BytesDecl, BytesRef, BytesStart, Event};
@@ -31,38 +32,24 @@ const SCHEMA_INSTANCE: &str = "http://www.w3.org/2001/XMLSchema-instance";
 /// White space of XML.
 pub(super) const SPACE: [char; 4] = [' ', '\t', '\r', '\n'];
 
-/// An element with its attributes, text and children.
-pub(super) struct Element {
-    /// The name without its prefix. Every element is in the document's namespace.
-    pub(super) name: String,
-    pub(super) line: usize,
-    /// The attributes, excluding namespace declarations. The root element also gets its resolved namespace as `xmlns`.
-    pub(super) attributes: Vec<(String, String)>,
-    /// All text directly in it.
-    pub(super) text: String,
-    pub(super) children: Vec<Element>,
+/// An element whose end tag is still to come.
+struct OpenElement {
+    /// Its index in the tree.
+    index: usize,
+    name: String,
+    text: String,
     /// A construct that makes some parsers split the text.
     split_by: Option<Phrase>,
     /// The start and end offsets of its CDATA section within the text.
     cdata: Option<(usize, usize)>,
 }
 
-impl Element {
-    /// The fault at this element.
-    pub(super) fn fault(&self, fault: Fault) -> BadPayment {
-        fault.at(self.line)
-    }
-
-    /// Whether there is anything but white space in its text.
-    pub(super) fn has_text(&self) -> bool {
-        !self.text.trim_matches(SPACE).is_empty()
-    }
-
+impl OpenElement {
     /// Rejects text that a comment or CDATA section splits. Some parsers read only the first part, and others join all
     /// parts.
     fn check_text(&self) -> Result<(), Fault> {
         let within = || self.name.clone();
-        if let Some(what) = self.split_by.filter(|_| self.has_text()) {
+        if let Some(what) = self.split_by.filter(|_| !self.text.trim_matches(SPACE).is_empty()) {
             return Err(Fault::SplitText { what, within: within() });
         }
         let outside = |(start, end): (usize, usize)| [self.text.get(..start), self.text.get(end..)];
@@ -76,8 +63,11 @@ impl Element {
     }
 }
 
-/// The root element of a document.
-pub(super) fn read(content: &[u8]) -> Result<Element, BadPayment> {
+/// Parses a document, and passes its root element to `read_root`.
+pub(super) fn read<T>(
+    content: &[u8],
+    read_root: impl FnOnce(Element<'_>) -> Result<T, BadPayment>,
+) -> Result<T, BadPayment> {
     if content.len() > FILE_MAX_BYTES {
         return Err(Fault::Oversized.at(1));
     }
@@ -86,26 +76,29 @@ pub(super) fn read(content: &[u8]) -> Result<Element, BadPayment> {
         return Err(Fault::Control { character: HiddenChar(character) }.at(1 + newlines(text.as_bytes().get(..offset))));
     }
     let mut reader = Reader::from_str(&text);
-    let mut tree = TreeBuilder::default();
+    let tree = Tree::with_capacity(ELEMENTS_MAX.min(text.len() / "<a/>".len()));
+    let mut builder = TreeBuilder { tree, ..TreeBuilder::default() };
     let mut line = 1;
     let mut previous_offset = 0;
     loop {
         let offset = usize::try_from(reader.buffer_position()).unwrap_or(text.len());
         line += newlines(text.as_bytes().get(previous_offset..offset));
         previous_offset = offset;
-        let done = reader.read_event().map_err(|e| syntax_fault(&e)).and_then(|event| tree.handle_event(event, line));
+        let done =
+            reader.read_event().map_err(|e| syntax_fault(&e)).and_then(|event| builder.handle_event(event, line));
         match done.map_err(|fault| fault.at(line))? {
             Step::More => {}
-            Step::End(root) => return Ok(root),
+            Step::End => break,
         }
     }
+    read_root(builder.tree.root().ok_or_else(|| malformed(phrase!("xml.empty", "there is no element")).at(line))?)
 }
 
-/// The elements that are open, and the root once it is closed.
+/// The tree so far, and the elements that are open.
 #[derive(Default)]
 struct TreeBuilder {
-    open: Vec<Element>,
-    root: Option<Element>,
+    open: Vec<OpenElement>,
+    tree: Tree,
     elements: usize,
     /// Whether anything has been read: a declaration may only come first.
     has_started: bool,
@@ -119,7 +112,7 @@ struct TreeBuilder {
 
 enum Step {
     More,
-    End(Element),
+    End,
 }
 
 impl TreeBuilder {
@@ -145,19 +138,13 @@ impl TreeBuilder {
             }
             Event::CData(data) => self.cdata(&data.xml10_content())?,
             Event::Eof if !self.open.is_empty() => return Err(Fault::Truncated),
-            Event::Eof => {
-                return self
-                    .root
-                    .take()
-                    .map(Step::End)
-                    .ok_or_else(|| malformed(phrase!("xml.empty", "there is no element")));
-            }
+            Event::Eof => return Ok(Step::End),
         }
         Ok(Step::More)
     }
 
     fn open(&mut self, tag: &BytesStart<'_>, line: usize) -> Result<(), Fault> {
-        if self.root.is_some() {
+        if self.open.is_empty() && self.tree.root().is_some() {
             return Err(malformed(phrase!("xml.two_roots", "there is more than one root element")));
         }
         self.count()?;
@@ -165,34 +152,27 @@ impl TreeBuilder {
             return Err(Fault::TooDeep);
         }
         self.binding_counts.push(self.bindings.len());
-        let attributes = self.attributes(tag)?;
+        let mut attributes = self.attributes(tag)?;
         let name = tag.name().into_inner();
         let (prefix, name) = name.split_once(':').unwrap_or(("", name));
         if name.is_empty() || !name.bytes().all(|b| b.is_ascii_alphanumeric()) {
             return Err(malformed(phrase!("xml.element_name", "an element has a name that is not in the standard")));
         }
         let namespace = self.namespace(prefix)?;
-        let mut element = Element {
-            // Truncate the name, because errors quote it. No ISO 20022 element name is long enough to be affected.
-            name: name.get(..EXCERPT_MAX_CHARS).unwrap_or(name).to_owned(),
-            line,
-            attributes,
-            text: String::new(),
-            children: vec![],
-            split_by: None,
-            cdata: None,
-        };
+        // Truncate the name, because errors quote it. No ISO 20022 element name is long enough to be affected.
+        let name = name.get(..EXCERPT_MAX_CHARS).unwrap_or(name).to_owned();
         if self.open.is_empty() {
             if let Some(long) = namespace.filter(|namespace| namespace.len() > NAMESPACE_MAX_BYTES) {
                 return Err(Fault::Namespace { found: excerpt(long) });
             }
             let namespace = namespace.map(str::to_owned);
-            element.attributes.extend(namespace.clone().map(|namespace| ("xmlns".into(), namespace)));
+            attributes.extend(namespace.clone().map(|namespace| ("xmlns".into(), namespace)));
             self.namespace = namespace;
         } else if self.namespace.as_deref() != namespace {
-            return Err(Fault::Foreign { element: element.name });
+            return Err(Fault::Foreign { element: name });
         }
-        self.open.push(element);
+        let index = self.tree.open(&name, line, attributes);
+        self.open.push(OpenElement { index, name, text: String::new(), split_by: None, cdata: None });
         Ok(())
     }
 
@@ -244,15 +224,10 @@ impl TreeBuilder {
 
     /// Closes the innermost open element. `quick_xml` has already checked that the end tag matches it.
     fn close(&mut self) -> Result<(), Fault> {
-        let Some(mut element) = self.open.pop() else { return Ok(()) };
+        let Some(element) = self.open.pop() else { return Ok(()) };
         self.bindings.truncate(self.binding_counts.pop().unwrap_or_default());
         element.check_text()?;
-        // Most elements have one child, and a vector begins with room for four.
-        element.children.shrink_to_fit();
-        match self.open.last_mut() {
-            Some(parent) => parent.children.push(element),
-            None => self.root = Some(element),
-        }
+        self.tree.close(element.index, &element.text);
         Ok(())
     }
 
