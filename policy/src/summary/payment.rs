@@ -8,10 +8,11 @@ pub(super) fn payment_file(bundle: &Bundle, layout: Layout, file: &PaymentFacts)
     let id = layout.client_words(&file.message_id);
     let total = file.currency.format_amount(&file.total);
     let size = format!("{} transfers, {total} {} in all", file.count(), file.currency);
-    let mut parts = match layout {
-        Layout::BeforeEditionFour => vec![format!("payment file {id} of {size}")],
-        Layout::Complete => vec![format!("payment file of {size}"), format!("ID in the file: {id}")],
+    let mut text = match layout {
+        Layout::BeforeEditionFour => format!("payment file {id} of {size}"),
+        Layout::Complete => format!("payment file of {size}; ID in the file: {id}"),
     };
+    let mut append = |part: String| text.extend(["; ", &part]);
     let mut described = 0;
     for block in &file.blocks {
         // Terms are stated once for each run of transfers, or those of a block would be repeated thousands of times.
@@ -19,13 +20,13 @@ pub(super) fn payment_file(bundle: &Bundle, layout: Layout, file: &PaymentFacts)
             if let (Layout::Complete, Some(first)) = (layout, run.first()) {
                 let numbers = format!("transfers {} to {}", described + 1, described + run.len());
                 let line = |(label, value): (_, &str)| format!("{label} of {numbers}: {}", layout.client_words(value));
-                parts.extend(terms(block, &first.terms).into_iter().map(line));
+                terms(block, &first.terms).into_iter().map(line).for_each(&mut append);
             }
-            parts.extend(run.iter().flat_map(|one| transfer(bundle, layout, file, block, one)));
+            run.iter().flat_map(|one| transfer(bundle, layout, file, block, one)).for_each(&mut append);
             described += run.len();
         }
     }
-    parts.join("; ")
+    text
 }
 
 /// The label and the value of each term that the file sets.

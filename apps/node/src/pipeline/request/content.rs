@@ -153,10 +153,14 @@ fn read(ctx: &Pipeline, content_ref: ContentRef, id: ContentId) -> Result<Vec<u8
 fn read_chunks(ctx: &Pipeline, id: ContentId, first: u32, count: usize) -> Result<Vec<u8>, Refusal> {
     let first_entry = ctx.store.content_entry(&id)?.ok_or(Reason::ContentMissing)?;
     let mut bytes = Vec::with_capacity(count * CONTENT_CHUNK_BYTES);
-    for entry in ctx.audit_log.entries(first_entry + u64::from(first), count.try_into().map_err(|_| Reason::Bug)?)? {
-        match Event::from_entry(&entry).map_err(tampered("a log entry"))?.body {
-            EventBody::Content { id: content_id, chunk } if content_id == id => bytes.extend_from_slice(&chunk),
-            _ => break,
+    // Reading all entries at once would hold a second copy of the content.
+    for done in (0..count).step_by(FETCH_CHUNKS) {
+        let page = FETCH_CHUNKS.min(count - done).try_into().map_err(|_| Reason::Bug)?;
+        for entry in ctx.audit_log.entries(first_entry + u64::from(first) + done as u64, page)? {
+            match Event::from_entry(&entry).map_err(tampered("a log entry"))?.body {
+                EventBody::Content { id: content_id, chunk } if content_id == id => bytes.extend_from_slice(&chunk),
+                _ => return Ok(bytes),
+            }
         }
     }
     Ok(bytes)
@@ -190,14 +194,16 @@ async fn fetch(ctx: &Arc<Pipeline>, peer: NodeName, content_ref: ContentRef, id:
             let request = v1::FetchContentRequest { id: id.0.0.to_vec(), first_piece };
             ctx.peers.call(&peer, |mut p| async move { p.fetch_content(request).await })
         });
-        let fetched = responses.buffered(CONCURRENT_FETCHES).map_ok(|response| response.pieces).try_concat().await;
+        let mut content = Vec::with_capacity(content_ref.size());
+        let append = |response: v1::FetchContentResponse| content.extend_from_slice(&response.pieces);
+        let fetched = responses.buffered(CONCURRENT_FETCHES).map_ok(append).try_collect::<()>().await;
         // The client cannot fix this, so report this node as temporarily unavailable.
         let unavailable = |reason: Reason| {
             tracing::warn!(%peer, reason = reason.as_str(), "cannot fetch a request's content");
             Refusal::new(Reason::Signers)
                 .with("detail", format!("the content did not arrive from {peer}; retry with the same request ID"))
         };
-        let content = fetched.map_err(|refusal| unavailable(refusal.reason))?;
+        fetched.map_err(|refusal| unavailable(refusal.reason))?;
         let checked = async {
             if content_ref.matches(&content) {
                 append_to_log(&ctx, id, content).await

@@ -19,7 +19,7 @@ const PER_CLIENT_MAX_BYTES: usize = 2 * CONTENT_MAX_BYTES;
 /// The minimum size that an upload is counted as, which bounds the number of uploads.
 const COUNTED_MIN_BYTES: usize = UPLOAD_CHUNK_BYTES / 4;
 
-/// Maximum large requests decoded or decided concurrently. Each takes a core and about ten times its size in memory.
+/// Maximum large requests decoded or decided concurrently. Each takes a core and about six times its size in memory.
 const DECODE_PERMITS: usize = 2;
 
 /// Detached content that is not in the log yet.
