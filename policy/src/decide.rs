@@ -17,7 +17,7 @@ mod token;
 mod value;
 mod wrap;
 
-use crate::amount::whole_units;
+use crate::amount::{cedar_decimal, whole_units};
 use crate::approvals::{ApprovalRequirement, Approvals};
 use crate::attestations::{MissingAttestation, VerifiedAttestations};
 use crate::bundle::rules::{Effect, Rule, is_visible};
@@ -509,7 +509,7 @@ fn asset_decimal(what: &str, amount: &Amount, asset: &Asset) -> Result<Restricte
 
 fn decimal(what: &str, amount: &Amount, unit: &str, decimals: u8) -> Result<RestrictedExpression, String> {
     whole_units(amount, decimals)
-        .map(RestrictedExpression::new_decimal)
+        .map(|digits| cedar_decimal(&digits))
         .ok_or_else(|| format!("the {what} in {unit} is more than a rule can express"))
 }
 

@@ -3,7 +3,7 @@
 use super::exact::ExactFields;
 use super::value::Quantity;
 use super::{Decision, Denial, Evaluator, Fields, asset_decimal, deny_with_error, pending, text};
-use crate::amount::DECIMAL_MAX;
+use crate::amount::{DECIMAL_MAX, cedar_decimal};
 use crate::transfers::Transfers;
 use cedar_policy::RestrictedExpression;
 use tally_domain::facts::{Allowance, AllowanceCap, Amount, AssetRef, Authorization, TransactionFacts, TypedDataFacts};
@@ -38,7 +38,7 @@ impl Evaluator<'_> {
         if let Some(Authorization::Transfer { movement, .. }) = typed.authorization.as_deref() {
             let transfers = Transfers::of_authorization(self.bundle, self.key, &typed.chain, movement);
             let exact = ExactFields::for_authorization(&transfers);
-            let no_fee = RestrictedExpression::new_decimal("0.0");
+            let no_fee = cedar_decimal("0.0");
             let decide = |(action, one)| self.movement_with_fee(action, &typed.chain, Ok(no_fee.clone()), one, &exact);
             let decision = pending::combine(transfers.decided().map(decide));
             return decision.unwrap_or_else(|| deny_with_error("the authorization moves nothing".into()));
@@ -49,7 +49,7 @@ impl Evaluator<'_> {
                 method: &typed.primary_type,
                 contract: &typed.contract,
                 domain: &typed.name,
-                fee: RestrictedExpression::new_decimal("0.0"),
+                fee: cedar_decimal("0.0"),
             };
             self.allowance(grant, allowance)
         });
@@ -98,9 +98,7 @@ impl Evaluator<'_> {
             return opaque();
         }
         let (amount, quantity) = match allowance.cap {
-            AllowanceCap::UpTo(zero) if zero == Amount::from(0) => {
-                (RestrictedExpression::new_decimal("0.0"), Quantity::Zero)
-            }
+            AllowanceCap::UpTo(zero) if zero == Amount::from(0) => (cedar_decimal("0.0"), Quantity::Zero),
             AllowanceCap::UpTo(_) | AllowanceCap::Unlimited => (decimal_max(), Quantity::Unknown),
         };
         let unlimited = allowance.cap == AllowanceCap::Unlimited;
@@ -143,7 +141,7 @@ impl Evaluator<'_> {
 }
 
 fn decimal_max() -> RestrictedExpression {
-    RestrictedExpression::new_decimal(DECIMAL_MAX)
+    cedar_decimal(DECIMAL_MAX)
 }
 
 /// Returns the minutes until a Unix time in seconds, rounded up. Returns 0 if that time has passed, and `i64::MAX` if

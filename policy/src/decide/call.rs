@@ -1,7 +1,7 @@
 //! Evaluates the policy for calls to EVM contracts whose ABI is in the bundle.
 
 use super::{Decision, Evaluator, Fields, asset_decimal, deny_with_error, pending, text};
-use crate::amount::DECIMAL_MAX;
+use crate::amount::{DECIMAL_MAX, cedar_decimal};
 use crate::bundle::{Call, Value};
 use crate::decide::decimal;
 use cedar_policy::RestrictedExpression;
@@ -51,7 +51,7 @@ impl Evaluator<'_> {
             Value::Units { amount, symbol, decimals } => match decimal("amount", amount, symbol, *decimals) {
                 // Some contracts interpret the maximum `uint256` as "the whole balance" (Aave's `withdraw`, for one).
                 // Rules see it as an unlimited amount, so that a rule that bounds the argument does not permit it.
-                Err(_) if *amount == Amount::MAX => RestrictedExpression::new_decimal(DECIMAL_MAX),
+                Err(_) if *amount == Amount::MAX => cedar_decimal(DECIMAL_MAX),
                 other => other?,
             },
             Value::Text(string) => text(string),

@@ -3,7 +3,7 @@
 //! A value that is not known is omitted from the context, like a missing attestation. A permit that reads it does not
 //! match, and a forbid that reads it denies.
 
-use crate::amount::{DECIMAL_MAX, ten_thousandths, whole_units};
+use crate::amount::{DECIMAL_MAX, cedar_decimal, ten_thousandths, whole_units};
 use crate::bundle::rules::Band;
 use crate::bundle::vocabulary::VALUE;
 use crate::bundle::{Asset, Bundle, VALUE_DECIMALS};
@@ -57,7 +57,7 @@ impl<'a> Quantity<'a> {
     /// The record for Cedar. It saturates, so an unlimited or oversized value exceeds every bound.
     pub(super) fn record(self, bundle: &Bundle) -> Option<(String, RestrictedExpression)> {
         let digits = whole_units(&self.value(bundle)?, VALUE_DECIMALS);
-        let amount = RestrictedExpression::new_decimal(digits.as_deref().unwrap_or(DECIMAL_MAX));
+        let amount = cedar_decimal(digits.as_deref().unwrap_or(DECIMAL_MAX));
         Some((VALUE.into(), RestrictedExpression::new_record([("amount".into(), amount)]).ok()?))
     }
 
