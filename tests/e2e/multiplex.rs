@@ -116,14 +116,15 @@ async fn calls_on_a_stream_are_answered_independently_and_survive_a_shutdown() {
         v1::PeerCall { request: vec![0xff], ..deliver(4) },
         v1::PeerCall { timeout_us: 0, ..deliver(5) },
         call(6, "Vote", &v1::VoteRequest { bundle_digest: vec![0; 32], ..vote.clone() }),
+        call(7, "Recover", &v1::RecoverRequest::default()),
     ];
     stream.send(calls, Some(position.clone())).await;
-    let replies = stream.replies(5).await;
-    assert_eq!(replies.keys().copied().collect::<Vec<_>>(), [2, 3, 4, 5, 6]);
+    let replies = stream.replies(6).await;
+    assert_eq!(replies.keys().copied().collect::<Vec<_>>(), [2, 3, 4, 5, 6, 7]);
     assert_eq!([2, 3].map(|id| Code::from(replies[&id].code)), [Code::Ok, Code::Unimplemented]);
     assert_eq!(
-        [4, 5, 6].map(|id| reason_of(&replies[&id])),
-        [Reason::Malformed, Reason::Deadline, Reason::BundleMismatch]
+        [4, 5, 6, 7].map(|id| reason_of(&replies[&id])),
+        [Reason::Malformed, Reason::Deadline, Reason::BundleMismatch, Reason::Malformed]
     );
     let late = "tally_calls_total{method=\"Deliver\",outcome=\"DEADLINE\"}";
     assert_eq!(telemetry::metric_value(&cluster, WITNESS, late), 1.0);

@@ -124,13 +124,6 @@ impl PeerApi {
         await_response(tokio::spawn(deadline::propagate(work.instrument(span)))).await
     }
 
-    async fn recover(&self, request: Request<v1::RecoverRequest>) -> Result<Response<v1::RecoverResponse>, Status> {
-        let from = leader(&self.0, &request)?;
-        let node = self.0.clone();
-        let work = async move { sign::join::recover(&node.sign, from, request.into_inner()).await };
-        await_response(tokio::spawn(work)).await
-    }
-
     async fn read_outcome(
         &self,
         request: Request<v1::ReadOutcomeRequest>,

@@ -168,7 +168,7 @@ pub async fn recover(
     epochs::check_not_behind(&ctx.shares, &peer, &verified.intent().key, Epoch(request.epoch)).await?;
     let reports = member::report(&NodeHost::new(ctx), &verified).await?;
     let attempts = reports.attempts.into_iter().map(messages::report_to_proto).collect();
-    Ok(v1::RecoverResponse { result: reports.result.unwrap_or_default(), attempts, leaf: ctx.last_log_entry() })
+    Ok(v1::RecoverResponse { result: reports.result.unwrap_or_default(), attempts, leaf: None })
 }
 
 /// Says whether a request is signed. Unlike the other calls, it fetches no content and does not log an invalid intent.

@@ -146,10 +146,14 @@ impl Peers {
                 let needs_leaf = request.leaf().is_some();
                 stream.call(QueuedCall { call, until: Instant::now() + time_left(), needs_leaf })
             });
-            match pending {
-                Some(pending) => pending.response().await.map(Response::new),
-                None => unary::<M>(&link, &**positions, request, failover).await,
+            if let Some(pending) = pending {
+                match pending.response().await {
+                    // The peer has run nothing. Version 0.3.0 serves `Recover` only as a unary call.
+                    Err(status) if status.code() == Code::Unimplemented => {}
+                    response => return response.map(Response::new),
+                }
             }
+            unary::<M>(&link, &**positions, request, failover).await
         };
         let hung = async {
             match patience {

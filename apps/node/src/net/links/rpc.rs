@@ -50,6 +50,7 @@ methods! {
     Vote: vote(VoteRequest) -> VoteResponse;
     ExchangePartials: exchange_partials(ExchangePartialsRequest) -> ExchangePartialsResponse;
     CheckReservations: check_reservations(CheckReservationsRequest) -> CheckReservationsResponse;
+    Recover: recover(RecoverRequest) -> RecoverResponse;
     Deliver: deliver(DeliverRequest) -> DeliverResponse;
     Complete: complete(CompleteRequest) -> CompleteResponse;
     HandResult: hand_result(CompleteRequest) -> CompleteResponse;
@@ -75,6 +76,8 @@ messages! {
     ExchangePartialsResponse: |response| Some(&mut response.leaf);
     CheckReservationsRequest: |_| None;
     CheckReservationsResponse: |_| None;
+    RecoverRequest: |_| None;
+    RecoverResponse: |response| Some(&mut response.leaf);
     DeliverRequest: |request| Some(&mut request.leaf);
     DeliverResponse: |_| None;
     CompleteRequest: |request| Some(&mut request.leaf);

@@ -193,6 +193,7 @@ dispatch! {
     Vote => vote,
     ExchangePartials => exchange_partials,
     CheckReservations => check_reservations,
+    Recover => recover,
     Deliver => deliver,
     Complete => complete,
     HandResult => hand_result,

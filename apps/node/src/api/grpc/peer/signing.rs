@@ -57,6 +57,16 @@ impl PeerApi {
         sign::join::check_reservations(&self.0.sign, request.get_ref()).map(Response::new).map_err(|r| status(&r))
     }
 
+    pub(super) async fn recover(
+        &self,
+        request: Request<v1::RecoverRequest>,
+    ) -> Result<Response<v1::RecoverResponse>, Status> {
+        let from = leader(&self.0, &request)?;
+        let node = self.0.clone();
+        let work = async move { sign::join::recover(&node.sign, from, request.into_inner()).await };
+        Ok(self.add_leaf(await_response(tokio::spawn(Box::pin(work))).await?))
+    }
+
     pub(super) async fn deliver(
         &self,
         request: Request<v1::DeliverRequest>,

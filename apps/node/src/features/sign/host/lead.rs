@@ -127,8 +127,7 @@ impl LeaderHost for NodeHost {
         let epoch = self.ctx.keys.get(&verified.intent().key).map_or(0, |entry| entry.record.epoch.0);
         join_all(peers.iter().map(|peer| async move {
             let request = v1::RecoverRequest { intent: Some(wire::envelope_to_proto(verified.envelope())), epoch };
-            let request = stall::request(request, self.skipped.allows(peer));
-            let call = self.ctx.peers.call_with_probe(peer, |mut p| async move { p.recover(request).await });
+            let call = self.ctx.call_peer::<rpc::Recover>(peer, request, Patience::probing(self.skipped.allows(peer)));
             let response = large::with_extra_time(size::extra_step_time(verified.intent()), call).await;
             if is_stalled(&response) {
                 self.skipped.record(peer);
