@@ -41,21 +41,27 @@ impl Table {
     /// Returns `scalar * P`. The digits add up to the scalar as an integer, so the result is also exact for a point
     /// outside the subgroup of prime order. Returns `None` only for an unreduced scalar.
     pub(super) fn multiply(&self, scalar: &Scalar) -> Option<EdwardsPoint> {
-        // Copying all entries before the first addition lets the processor overlap their cache misses.
-        let mut terms = Vec::with_capacity(ROWS);
+        let identity = EdwardsPoint::identity();
+        let mut digits = [(&identity, false); ROWS];
         let mut carry = false;
-        for (row, byte) in self.rows.iter().zip(scalar.as_bytes()) {
+        for ((row, byte), digit) in self.rows.iter().zip(scalar.as_bytes()).zip(&mut digits) {
             let value = usize::from(*byte) + usize::from(carry);
             // A value above 128 becomes the digit `value - 256`, and adds one to the next byte.
             carry = value > COLUMNS;
             let magnitude = if carry { 2 * COLUMNS - value } else { value };
             if let Some(column) = magnitude.checked_sub(1) {
-                terms.push((*row.get(column)?, carry));
+                *digit = (row.get(column)?, carry);
             }
         }
-        let add = |sum: EdwardsPoint, (term, is_negative): &(EdwardsPoint, bool)| {
-            if *is_negative { sum - term } else { sum + term }
-        };
-        (!carry).then(|| terms.iter().fold(EdwardsPoint::identity(), add))
+        // Most entries are not in the processor's cache. It overlaps the misses only in a loop that does nothing else.
+        let mut terms = [identity; ROWS];
+        for (term, (entry, _)) in terms.iter_mut().zip(&digits) {
+            *term = **entry;
+        }
+        let mut sum = identity;
+        for (term, (_, is_negative)) in terms.iter().zip(&digits) {
+            if *is_negative { sum -= term } else { sum += term }
+        }
+        (!carry).then_some(sum)
     }
 }
