@@ -32,7 +32,7 @@ pub mod selftest {
 /// The protocol between a node and `hsmd`.
 pub mod wire {
     pub use crate::wire::{
-        Bytes, Frame, Hello, HsmSettings, Incoming, Liveness, Malformed, Outgoing, ProcessTask, Request, Response,
-        WireError, WireResult, body, frame, outcome, read,
+        Bytes, Frame, Hello, HsmSettings, Incoming, Liveness, Malformed, Outgoing, PolledSocket, ProcessTask, Request,
+        Response, WireError, WireResult, body, frame, outcome, read,
     };
 }

@@ -16,7 +16,7 @@ mod status;
 mod values;
 
 pub use error::WireError;
-pub use incoming::Incoming;
+pub use incoming::{Incoming, PolledSocket};
 pub use outgoing::Outgoing;
 pub use request::{Hello, HsmSettings, ProcessTask, Request};
 pub use response::{Liveness, Response, WireResult, outcome};

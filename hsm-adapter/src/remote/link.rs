@@ -5,7 +5,7 @@
 
 use super::request_too_long;
 use crate::fault::Fault;
-use crate::wire::{self, FRAME_MAX_BYTES, Incoming, Malformed, Outgoing, WireResult};
+use crate::wire::{self, FRAME_MAX_BYTES, Incoming, Malformed, Outgoing, PolledSocket, WireResult};
 use futures_channel::oneshot;
 use parking_lot::{Condvar, Mutex};
 use serde::Serialize;
@@ -75,7 +75,7 @@ impl Link {
             responded: AtomicBool::new(false),
         });
         let reader = Arc::clone(&link);
-        crate::pool::spawn("tally-hsmd-in", move || reader.read(Incoming::new(read_socket)))?;
+        crate::pool::spawn("tally-hsmd-in", move || reader.read(read_socket))?;
         Ok(link)
     }
 
@@ -215,7 +215,8 @@ impl Link {
     }
 
     /// The main loop of the thread that reads.
-    fn read(&self, mut socket: Incoming<UnixStream>) {
+    fn read(&self, socket: UnixStream) {
+        let mut socket = Incoming::new(PolledSocket::new(socket, || None));
         loop {
             match wire::read(&mut socket) {
                 Ok(Some((id, body))) => {
