@@ -1,5 +1,6 @@
 //! Checks the files behind an open store. A write to a deleted file succeeds, but is lost when the file is closed.
 
+use rustix::fs::{AtFlags, CWD, StatxFlags, makedev, statx};
 use std::fs::File;
 use std::io::{ErrorKind, Write as _};
 use std::os::unix::fs::MetadataExt as _;
@@ -20,7 +21,12 @@ struct FileId {
 impl FileId {
     /// Does not open the file, because closing it would drop SQLite's locks on it.
     fn of(path: &Path) -> std::io::Result<Self> {
-        path.metadata().map(|metadata| Self { device: metadata.dev(), inode: metadata.ino() })
+        // Once a file's times have been read, Linux updates its inode at the very next write ("Multigrain Timestamps" in
+        // its manual), which would burden every commit. The plain call is for systems without `statx`.
+        match statx(CWD, path, AtFlags::empty(), StatxFlags::INO) {
+            Ok(file) => Ok(Self { device: makedev(file.stx_dev_major, file.stx_dev_minor), inode: file.stx_ino }),
+            Err(_) => path.metadata().map(|metadata| Self { device: metadata.dev(), inode: metadata.ino() }),
+        }
     }
 }
 
