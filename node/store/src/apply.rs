@@ -16,6 +16,7 @@ use crate::kek;
 use crate::outbox;
 use crate::packed::{self, hints::RequestKey};
 use crate::read::log_size;
+use crate::read_cache::ReadCache;
 use crate::records::LoggedEntries;
 use crate::reservations;
 use crate::retirement;
@@ -31,8 +32,8 @@ use tally_domain::{Digest, Incarnation, KeyName, NodeName, RequestId, Tenant, Un
 use tally_ports::store::rules::{self, Edit, FRONTIER_INTERVAL};
 use tally_ports::store::{AttemptId, Committed, ReserveId, StoreError, Write, WriteBatch};
 
-/// Applies a write batch, stopping at the first error. `memo` comes from the previous batch of the same transaction.
-pub fn apply(c: &Connection, memo: &mut Memo, batch: &WriteBatch) -> Result<Committed, StoreError> {
+/// Applies a write batch, stopping at the first error. `memo` comes from the previous batch.
+pub fn apply(c: &Connection, cache: &ReadCache, memo: &mut Memo, batch: &WriteBatch) -> Result<Committed, StoreError> {
     // An error leaves the caller's memo empty, because it may describe changes that are then rolled back.
     let mut current = std::mem::take(memo);
     // The entries come first, because the rows refer to them, and a later write of the batch may read those rows.
@@ -45,7 +46,9 @@ pub fn apply(c: &Connection, memo: &mut Memo, batch: &WriteBatch) -> Result<Comm
     let logged = LoggedEntries::new(first_entry, &batch.log_entries);
     let current = RefCell::new(current);
     for write in &batch.writes {
-        for edit in rules::edits(&SqlTables(c, &current), write)? {
+        let edits = rules::edits(&SqlTables { c, memo: &current, cache }, write)?;
+        cache.before_edits(write);
+        for edit in edits {
             apply_edit(c, &logged, write, edit)?;
         }
         if !is_routine(write) {

@@ -1,6 +1,7 @@
 //! Records which segments of the audit log are in the archive, and drops their entries.
 
 use crate::read::number;
+use crate::routine::Rows;
 use crate::sql::{column, first, run};
 use crate::{SqliteStore, records, tombstones};
 use rusqlite::{Connection, params};
@@ -114,7 +115,7 @@ impl ArchiveStore for SqliteStore {
     }
 
     fn tombstone(&self, request: RequestRef<'_>) -> Read<Option<Tombstone>> {
-        self.read_request(request, |c| tombstones::get(c, request))
+        self.read_request(request, Rows::Rare, |c| tombstones::get(c, request))
     }
 
     fn list_tombstones(&self, after: Option<RequestRef<'_>>, limit: u32) -> Read<Vec<Tombstone>> {

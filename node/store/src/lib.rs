@@ -56,6 +56,7 @@ pub use writer::{IndexedEntry, Scheduler, Task};
 use checkpointer::WalCheckpointer;
 use open::StoreParts;
 use parking_lot::Mutex;
+use routine::Rows;
 use rusqlite::Connection;
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -174,9 +175,10 @@ impl SqliteStore {
     fn read_request<T: Default>(
         &self,
         request: RequestRef<'_>,
+        rows: Rows,
         read: impl FnOnce(&Connection) -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
-        if self.writer.read_cache().is_new(request) { Ok(T::default()) } else { read(&self.reader()) }
+        self.writer.read_cache().read(request, rows, || read(&self.reader()))
     }
 
     /// The connection for reads.
@@ -196,7 +198,7 @@ impl Store for SqliteStore {
     }
 
     fn request(&self, tenant: &Tenant, request: &RequestId) -> Result<Option<RequestRow>, StoreError> {
-        self.read_request((tenant, request), |c| {
+        self.read_request((tenant, request), Rows::Request, |c| {
             let start = self.writer.read_cache().begin_lookup();
             let known = read::request_if_known(c, tenant, request)?;
             if known.is_none() {
@@ -211,7 +213,7 @@ impl Store for SqliteStore {
     }
 
     fn attempts(&self, tenant: &Tenant, request: &RequestId) -> Result<Vec<AttemptRow>, StoreError> {
-        self.read_request((tenant, request), |c| read::attempts(c, tenant, request))
+        self.read_request((tenant, request), Rows::Attempts, |c| read::attempts(c, tenant, request))
     }
 
     fn bucket(&self, bucket: &BucketId) -> Result<BucketLedger, StoreError> {
@@ -305,7 +307,7 @@ impl Store for SqliteStore {
 
 impl Approvals for SqliteStore {
     fn pending_approval(&self, tenant: &Tenant, request: &RequestId) -> Result<Option<PendingApprovalRow>, StoreError> {
-        self.read_request((tenant, request), |c| approvals::pending_request(c, tenant, request))
+        self.read_request((tenant, request), Rows::Rare, |c| approvals::pending_request(c, tenant, request))
     }
 
     fn pending_approvals(&self) -> Result<Vec<PendingApprovalRow>, StoreError> {
@@ -317,11 +319,11 @@ impl Approvals for SqliteStore {
     }
 
     fn approvals(&self, tenant: &Tenant, request: &RequestId) -> Result<Vec<ApprovalRow>, StoreError> {
-        self.read_request((tenant, request), |c| approvals::approvals(c, tenant, request))
+        self.read_request((tenant, request), Rows::Rare, |c| approvals::approvals(c, tenant, request))
     }
 
     fn cancellation(&self, tenant: &Tenant, request: &RequestId) -> Result<Option<CancellationRow>, StoreError> {
-        self.read_request((tenant, request), |c| approvals::cancellation(c, tenant, request))
+        self.read_request((tenant, request), Rows::Rare, |c| approvals::cancellation(c, tenant, request))
     }
 }
 

@@ -5,10 +5,19 @@ use tally_domain::RequestId;
 use tally_ports::store::tokens::VaultWrite;
 use tally_ports::store::{ApprovalWrite, BundleWrite, FreezeWrite, KekWrite, Write};
 
-/// Whether a write changes no tombstone, verdict, cancellation, freeze, retirement, bundle, KEK state, backup
-/// copy of a key or progress of state sync, and stores a first row for no request other than its [`added_request`].
+/// The kinds of rows that a request can have.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Rows {
+    Request,
+    Attempts,
+    /// A tombstone, an inherited request, a wait for approval, a verdict or a cancellation. No routine write adds one.
+    Rare,
+}
+
+/// Whether a write changes no tombstone, expiry mark, freeze, retirement, bundle, KEK state, backup copy of a key or
+/// progress of state sync, and adds no [`Rows`] other than its [`added_rows`].
 pub fn is_routine(write: &Write) -> bool {
-    added_request(write).is_some()
+    added_rows(write).is_some()
         || matches!(
             write,
             Write::Refuse { .. }
@@ -21,6 +30,7 @@ pub fn is_routine(write: &Write) -> bool {
                 | Write::CheckDone { .. }
                 | Write::PeerHead { .. }
                 | Write::PeerState { .. }
+                | Write::Sink(_)
                 | Write::TreeHashes(_)
                 | Write::Checkpoint { .. }
                 | Write::Approval(ApprovalWrite::NotRejected { .. })
@@ -31,12 +41,12 @@ pub fn is_routine(write: &Write) -> bool {
         )
 }
 
-/// The request for which a routine write may store a first row.
-pub fn added_request(write: &Write) -> Option<RequestId> {
+/// The rows that a routine write may add to a request.
+pub fn added_rows(write: &Write) -> Option<(RequestId, Rows)> {
     match write {
-        Write::ReserveId(id) => Some(id.request),
+        Write::ReserveId(id) => Some((id.request, Rows::Request)),
         Write::Vote { attempt, .. } | Write::Release { attempt, .. } | Write::Abandon { attempt, .. } => {
-            Some(attempt.request)
+            Some((attempt.request, Rows::Attempts))
         }
         _ => None,
     }

@@ -6,6 +6,7 @@
 //! `told_name` the received key names.
 
 use crate::read::{name, number};
+use crate::routine::Rows;
 use crate::sql::{all, column, damaged, first, run};
 use crate::{SqliteStore, bucket_names, reservations};
 use rusqlite::{Connection, Row, params};
@@ -108,7 +109,7 @@ impl StateSyncStore for SqliteStore {
     }
 
     fn inherited_request(&self, request: RequestRef<'_>) -> Read<Option<InheritedRequest>> {
-        self.read_request(request, |c| inherited_request(c, request))
+        self.read_request(request, Rows::Rare, |c| inherited_request(c, request))
     }
 
     fn synced_name(&self, name: &KeyName) -> Read<Vec<SyncedKeyName>> {

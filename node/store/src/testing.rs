@@ -5,6 +5,7 @@ use crate::apply::apply;
 use crate::migrate::{MIGRATIONS, migrate};
 use crate::packed::codec::{self, Loaded, Source};
 use crate::packed::hints;
+use crate::read_cache::ReadCache;
 use crate::replica::{Journal, Term, history};
 use crate::sql::{all, column, first, run, sqlite_error};
 use crate::tables::Memo;
@@ -103,7 +104,7 @@ impl TamperableDb {
         connection.set_prepared_statement_cache_capacity(1_000);
         migrate(&mut connection)?;
         for batch in batches {
-            apply(&connection, &mut Memo::default(), batch)?;
+            apply(&connection, &ReadCache::default(), &mut Memo::default(), batch)?;
         }
         let names = |kind: &str| {
             let sql = "SELECT name FROM sqlite_schema WHERE type = ?1 AND name NOT LIKE 'sqlite_%' ORDER BY name";
@@ -146,7 +147,7 @@ impl TamperableDb {
             }
         }
         let read = read_all(&tx, names);
-        let next_write = apply(&tx, &mut Memo::default(), next).map(drop);
+        let next_write = apply(&tx, &ReadCache::default(), &mut Memo::default(), next).map(drop);
         tx.rollback().map_err(sqlite_error)?;
         Ok(Some(TamperOutcome { changed, read, next_write }))
     }

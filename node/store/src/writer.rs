@@ -15,6 +15,7 @@ use crate::read_cache::{Affected, ReadCache, Writing};
 use crate::replica::changes::Changes;
 use crate::replica::{Entry, Journal, Position, Term, history};
 use crate::sql::sqlite_error;
+use crate::tables::Memo;
 use files::StoreFiles;
 use futures_channel::oneshot;
 use group::{Failure, Outcomes, Work, write_group};
@@ -43,6 +44,7 @@ pub struct WriteHandle {
     pub wal_thread: WalCheckpointThread,
     pub connection: Connection,
     pub role: Role,
+    memo: Memo,
 }
 
 /// The store's role in replication.
@@ -131,7 +133,7 @@ impl Writer {
     ) -> Result<Self, StoreError> {
         let spawn_error = |e| StoreError::Unavailable { detail: format!("cannot start a thread: {e}") };
         let wal_thread = WalCheckpointThread::start(checkpointer.clone()).map_err(spawn_error)?;
-        let handle = Mutex::new(WriteHandle { wal_thread, connection, role });
+        let handle = Mutex::new(WriteHandle { wal_thread, connection, role, memo: Memo::default() });
         let shared = Arc::new(Shared { handle, read_cache: ReadCache::default(), last_entry: Mutex::default() });
         let queue = Queue::new();
         let io = Arc::<IoState>::default();
@@ -144,7 +146,8 @@ impl Writer {
 
     /// Locks the connection between two group commits. A panic rolls back its transaction.
     pub fn handle(&self) -> HandleGuard<'_> {
-        let handle = self.shared.handle.lock();
+        let mut handle = self.shared.handle.lock();
+        handle.memo = Memo::default();
         HandleGuard { _writing: self.shared.read_cache.begin_write(Affected::Any), handle }
     }
 
@@ -232,9 +235,8 @@ impl Worker {
         let outcome = match self.checkpointer.fatal_error() {
             Some(e) => Err(e.clone().into()),
             // The files are checked after the commit, so that no write that follows their deletion is acknowledged.
-            None => {
-                write_group(&mut handle, &batches, &self.io).and_then(|results| self.check_files().map(|()| results))
-            }
+            None => write_group(&mut handle, &self.shared.read_cache, &batches, &self.io)
+                .and_then(|results| self.check_files().map(|()| results)),
         };
         drop(writing);
         let results = outcome.unwrap_or_else(|failure| {

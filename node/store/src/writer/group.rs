@@ -4,6 +4,7 @@ use super::{Role, WriteHandle};
 use crate::apply::apply;
 use crate::checkpointer::failed_fsync;
 use crate::io_state::{IoState, Target};
+use crate::read_cache::ReadCache;
 use crate::replica::changes::Changes;
 use crate::replica::history;
 use crate::sql::{WriteTransaction, is_failed_fsync, sqlite_error};
@@ -19,9 +20,9 @@ pub enum Work {
 }
 
 impl Work {
-    fn apply(&self, c: &Connection, memo: &mut Memo) -> Result<Committed, StoreError> {
+    fn apply(&self, c: &Connection, cache: &ReadCache, memo: &mut Memo) -> Result<Committed, StoreError> {
         match self {
-            Self::Batch(batch) => apply(c, memo, batch),
+            Self::Batch(batch) => apply(c, cache, memo, batch),
             Self::CompactionStep => {
                 *memo = Memo::default();
                 compaction::step(c)?;
@@ -30,11 +31,11 @@ impl Work {
         }
     }
 
-    fn apply_as_owner(&self, c: &Connection, memo: &mut Memo) -> Result<Committed, StoreError> {
+    fn apply_as_owner(&self, c: &Connection, cache: &ReadCache, memo: &mut Memo) -> Result<Committed, StoreError> {
         if let Self::Batch(batch) = self {
             history::bump_revision(c, batch)?;
         }
-        self.apply(c, memo)
+        self.apply(c, cache, memo)
     }
 
     pub fn writes(&self) -> &[Write] {
@@ -68,18 +69,27 @@ impl From<StoreError> for Failure {
     }
 }
 
-pub fn write_group(handle: &mut WriteHandle, batches: &[Work], io: &IoState) -> Result<Outcomes, Failure> {
+pub fn write_group(
+    handle: &mut WriteHandle,
+    cache: &ReadCache,
+    batches: &[Work],
+    io: &IoState,
+) -> Result<Outcomes, Failure> {
+    // The memo is put back only after a commit.
+    let memo = std::mem::take(&mut handle.memo);
     let tx = WriteTransaction::begin(&mut handle.connection)?;
     match &mut handle.role {
         Role::Standalone => {
-            let (results, _) = apply_batches(&tx, batches, |memo: &mut Memo, c, batch| batch.apply(c, memo))?;
-            tx.commit().map(|()| results).map_err(commit_failure)
+            let (results, memo) = apply_batches(&tx, batches, memo, |memo, c, batch| batch.apply(c, cache, memo))?;
+            tx.commit().map_err(commit_failure)?;
+            handle.memo = memo;
+            Ok(results)
         }
         Role::Follower => Err(StoreError::Unavailable { detail: "this replica is not the owner".into() }.into()),
         Role::Owner(owner) => {
-            let (results, (changes, _)) =
-                apply_batches(&tx, batches, |(changes, memo): &mut (Changes, Memo), c, batch| {
-                    changes.record(|| batch.apply_as_owner(c, memo))
+            let (results, (changes, memo)) =
+                apply_batches(&tx, batches, (Changes::default(), memo), |(changes, memo), c, batch| {
+                    changes.record(|| batch.apply_as_owner(c, cache, memo))
                 })?;
             // From here on, the journal may have an entry that this file lacks, and no other entry may reuse its
             // number.
@@ -87,7 +97,9 @@ pub fn write_group(handle: &mut WriteHandle, batches: &[Work], io: &IoState) -> 
             let published = owner.publish(&tx, &changes);
             io.begin_write(Target::Disk);
             let committed = published.and_then(|()| tx.commit().map_err(sqlite_error));
-            committed.map(|()| results).map_err(|error| Failure { error, fatal: true })
+            committed.map_err(|error| Failure { error, fatal: true })?;
+            handle.memo = memo;
+            Ok(results)
         }
     }
 }
@@ -100,9 +112,9 @@ pub fn write_group(handle: &mut WriteHandle, batches: &[Work], io: &IoState) -> 
 fn apply_batches<Notes: Default>(
     tx: &WriteTransaction<'_>,
     batches: &[Work],
+    mut recorder: Notes,
     apply: impl Fn(&mut Notes, &Connection, &Work) -> Result<Committed, StoreError>,
 ) -> Result<(Outcomes, Notes), StoreError> {
-    let mut recorder = Notes::default();
     let mut outcomes = Vec::with_capacity(batches.len());
     let refused = match batches
         .iter()

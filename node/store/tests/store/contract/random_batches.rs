@@ -67,6 +67,38 @@ fn groups_of_random_write_batches_give_the_same_results_as_single_ones() {
     }
 }
 
+/// SQLite remembers which rows a new request lacks until a rare write follows, so those are rare here too.
+#[test]
+fn requests_that_were_looked_up_while_new_give_the_same_results_and_rows() {
+    let (_dir, sqlite) = replay::store();
+    let journal = tally_sim::journal::JournalStore::default();
+    let mut generator = WriteGenerator { rng: StdRng::seed_from_u64(0), now: UnixMillis(1_000_000) };
+    let tenants = TENANTS.map(|name| Tenant::parse(name).unwrap());
+    for n in 0..BATCHES {
+        let id = request(n / 4);
+        for tenant in &tenants {
+            let rows = |s: &dyn Store| {
+                let approval = (s.pending_approval(tenant, &id), s.approvals(tenant, &id), s.cancellation(tenant, &id));
+                (approval, s.attempts(tenant, &id), s.request(tenant, &id))
+            };
+            assert_eq!(rows(&sqlite), rows(&journal), "group {n}");
+        }
+        let mut write = || {
+            let tenant = tenants[generator.pick([0, 1, 1, 1])].clone();
+            match generator.below(16) {
+                0 => Write::Approval(generator.approval(tenant, id)),
+                _ => generator.request(tenant, id),
+            }
+        };
+        let group = [vec![write()], vec![write(), write()], vec![write()]];
+        let batch = |writes: &Vec<Write>| WriteBatch { writes: writes.clone(), log_entries: vec![vec![n as u8]] };
+        // `queue_group` takes the write connection, which would make the store forget.
+        for (writes, reply) in group.iter().zip(group.each_ref().map(|writes| sqlite.commit(batch(writes)))) {
+            assert_eq!(wait(reply), wait(journal.commit(batch(writes))), "group {n}: {writes:?}");
+        }
+    }
+}
+
 fn assert_same_rows(a: &dyn Store, b: &dyn Store, when: &str) {
     macro_rules! same {
         ($($read:ident($($argument:expr),*)),+) => {
