@@ -13,14 +13,14 @@ const JWT: &str = "jwt";
 const ISSUED: UnixMillis = UnixMillis(10_000_000);
 const ALL: &[usize] = &[0, 1, 2];
 
-fn reservations(from: u128) -> Reservations {
+pub fn reservations(from: u128) -> Reservations {
     let limit = LimitId::parse("day").unwrap();
     let charge = Charge { limit, bucket: BucketId(Digest([9; 32])), max: 100, window_ms: 60_000, amount: 1 };
     let range = Interval::new(from, from + 1).unwrap();
     Reservations::new(ISSUED, vec![BucketReservation::new(&charge, vec![range]).unwrap()]).unwrap()
 }
 
-fn task(intent: &Intent, digest: Digest) -> HomeTask {
+pub fn task(intent: &Intent, digest: Digest) -> HomeTask {
     HomeTask {
         tenant: tenant(),
         request_id: intent.request_id,

@@ -21,14 +21,14 @@ use super::prepare::OpenedSignatures;
 use super::reservations;
 use super::signature::{self, KeyKind};
 use super::state::{Blob, Field, List, Table, Tag, codec, encode};
-use super::walk::Walk;
+use super::walk::{Tenure, Walk};
 use tally_audit::event::LoggedSignature;
 use tally_domain::digest::TaggedHash;
 use tally_domain::key::KeyRecord;
 use tally_domain::vote::VoteBody;
 use tally_domain::{Attempt, Digest, HsmKeyRecord, KeyName, NodeName, RequestId, Tenant};
 
-/// Identifies a request. It is permanently bound to one digest.
+/// Identifies a request. It is bound to one digest, unless its tombstone expires (`walk/id_reuse.rs`).
 pub(super) type RequestKey = (Tenant, RequestId);
 
 /// What the certificates of a request cover: see [`certified_content`].
@@ -93,7 +93,16 @@ fn is_new_record(cx: &Context<'_>, digest: Digest) -> bool {
 impl Walk<'_> {
     pub(super) fn claim(&mut self, subject: Subject, value: Digest) {
         let position = self.next_position();
-        claims::add(&self.cx, subject, Blob(value.0.into()), position, None);
+        // Calls whose tombstones can expire make no other claims about their request.
+        let tenure = match &subject {
+            Subject::Vote { request, .. } | Subject::Digest { request } => self.tenure(request),
+            _ => Tenure::default(),
+        };
+        claims::insert(
+            &self.cx,
+            subject,
+            claims::Claim { value: Blob(value.0.into()), request: None, position, tenure },
+        );
     }
 
     pub(super) fn ask(&mut self, question: Question) {

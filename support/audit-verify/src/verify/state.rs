@@ -10,7 +10,7 @@ pub(super) use tables::{Field, List, Table, Tables};
 
 /// The version of the state. Increase it whenever a check or a stored type changes, because a resumed audit does not
 /// check earlier entries again.
-pub const STATE_VERSION: u32 = 6;
+pub const STATE_VERSION: u32 = 7;
 
 /// The first byte of a key. Listing all of them here keeps them distinct.
 #[derive(Clone, Copy)]
@@ -84,4 +84,5 @@ pub(super) enum Tag {
     // One log. Saved states hold the numbers of the tags, so new tags go last.
     CardActionStarted,
     StartLines,
+    Superseded,
 }

@@ -12,6 +12,7 @@ mod contents;
 mod epochs;
 mod freezes;
 mod home;
+mod id_reuse;
 mod intents;
 mod keks;
 mod keys;
@@ -23,6 +24,7 @@ mod tokens;
 mod votes;
 
 pub(super) use approval_use::report_changed_texts;
+pub(super) use id_reuse::Tenure;
 pub(super) use retirements::report_signed_after_retirement;
 
 use super::FINDINGS_MAX;
@@ -86,6 +88,9 @@ codec!(struct WalkState { frontier, time, incarnation, roster, bundles, counts, 
 /// What one log has recorded about a request.
 #[derive(Default)]
 struct RequestState {
+    /// The intent that has the ID.
+    intent: Option<Digest>,
+    tenure: Tenure,
     /// Whether the node has voted as a signer.
     has_voted: bool,
     /// The bundle of its last such vote for an operation of a home node.
@@ -100,7 +105,8 @@ struct RequestState {
     is_cancelled: bool,
 }
 codec!(struct RequestState {
-    has_voted, home_vote_bundle, reserved_at, home_task, signatures, has_used_kek, rejected_by, is_cancelled
+    intent, tenure, has_voted, home_vote_bundle, reserved_at, home_task, signatures, has_used_kek, rejected_by,
+    is_cancelled
 });
 
 impl<'a> Walk<'a> {

@@ -1,7 +1,7 @@
 //! Subjects that may have only one value in all logs.
 //!
 //! The value at the lowest position is taken as the true one. Every other value is reported once, at its own lowest
-//! position.
+//! position. Values do not conflict if they belong to successive uses of a request ID.
 
 use super::{Position, RequestKey};
 use crate::verify::conclusion::{Conclusion, Stage};
@@ -9,6 +9,7 @@ use crate::verify::context::Context;
 use crate::verify::finding::{BundleProblem, Problem};
 use crate::verify::machines::MachineId;
 use crate::verify::state::{Blob, Field, Raw, Table, Tag, codec, encode};
+use crate::verify::walk::Tenure;
 use tally_domain::{Attempt, Digest, Epoch, KeyName, NodeName, RequestId};
 
 /// Something that has only one value.
@@ -44,13 +45,14 @@ codec!(enum Subject {
 });
 
 /// A value of a subject.
-struct Claim {
-    value: Blob,
+pub(super) struct Claim {
+    pub(super) value: Blob,
     /// The request that the value belongs to, if the subject does not name one.
-    request: Option<RequestId>,
-    position: Position,
+    pub(super) request: Option<RequestId>,
+    pub(super) position: Position,
+    pub(super) tenure: Tenure,
 }
-codec!(struct Claim { value, request, position });
+codec!(struct Claim { value, request, position, tenure });
 
 /// The claim at the lowest position.
 const FIRST: Field<Raw, Raw, Claim> = Field::new(Tag::Claim);
@@ -78,11 +80,14 @@ impl Subject {
 }
 
 pub(super) fn add(cx: &Context<'_>, subject: Subject, value: Blob, position: Position, request: Option<RequestId>) {
+    insert(cx, subject, Claim { value, request, position, tenure: Tenure::default() });
+}
+
+pub(super) fn insert(cx: &Context<'_>, subject: Subject, new: Claim) {
     let (group, name) = subject.place();
-    let new = Claim { value, request, position };
     let Some(first) = FIRST.get(&cx.db, &group, &name) else { return FIRST.set(&cx.db, &group, &name, &new) };
     let is_conflict = first.value.0 != new.value.0;
-    let later = if cx.compare(position, first.position).is_lt() {
+    let later = if cx.compare(new.position, first.position).is_lt() {
         FIRST.set(&cx.db, &group, &name, &new);
         first
     } else {
@@ -96,10 +101,15 @@ pub(super) fn add(cx: &Context<'_>, subject: Subject, value: Blob, position: Pos
     }
 }
 
-/// Whether any log has a value for the subject.
+/// Whether any log has a value for the subject that holds for ever.
 pub(super) fn exists(cx: &Context<'_>, subject: &Subject) -> bool {
     let (group, name) = subject.place();
-    FIRST.has(&cx.db, &group, &name)
+    FIRST.get(&cx.db, &group, &name).is_some_and(|first| all(cx, subject, first).any(|claim| claim.tenure.is_endless()))
+}
+
+/// A subject's first claim, followed by those of its other values.
+fn all(cx: &Context<'_>, subject: &Subject, first: Claim) -> impl Iterator<Item = Claim> {
+    std::iter::once(first).chain(CONFLICTS.scan(&cx.db, subject.clone()).map(|(_, claim)| claim))
 }
 
 pub(in crate::verify) fn report_conflicts(out: &mut Conclusion<'_, '_>) {
@@ -110,9 +120,15 @@ pub(in crate::verify) fn report_conflicts(out: &mut Conclusion<'_, '_>) {
             Subject::BundleVote { .. } | Subject::Successor { .. } => Stage::Bundles,
             _ => Stage::Claims,
         };
+        let is_rival = |other: &Claim| {
+            cx.compare(other.position, claim.position).is_le()
+                && other.value.0 != claim.value.0
+                && other.tenure.overlaps(claim.tenure)
+        };
         if let Some(first) = cx.db.require(FIRST.get(&cx.db, &group, &name))
             && first.value.0 != claim.value.0
-            && let Some(problem) = cx.db.require(problem(cx, subject, &claim, &first))
+            && let Some(rival) = all(cx, &subject, first).find(is_rival)
+            && let Some(problem) = cx.db.require(problem(cx, subject.clone(), &claim, &rival))
         {
             out.find_at(stage, claim.position, problem);
         }

@@ -83,6 +83,7 @@ impl Walk<'_> {
     }
 
     pub(super) fn record_permit(&self, request: &RequestKey, intent: Digest, rule: &str, bundle: Digest) {
+        self.bind_id(request, intent);
         let was_open = self.check_not_rejected(request).is_ok();
         let permit = LoggedPermit { intent, rule: rule.to_owned(), bundle, at: self.state.time, was_open };
         LAST_PERMITS.set(&self.cx.db, request, &self.id, &permit);
@@ -120,7 +121,9 @@ impl Walk<'_> {
         match approval.verdict {
             Verdict::Approve => self.record_approval(approval, envelope),
             Verdict::Reject => {
-                self.update_request(&(approval.tenant, request), |state| state.rejected_by = Some(approver))
+                let request = (approval.tenant, request);
+                self.bind_id(&request, approval.intent_digest);
+                self.update_request(&request, |state| state.rejected_by = Some(approver));
             }
         }
         Ok(())
@@ -148,7 +151,9 @@ impl Walk<'_> {
         if cancellation.tenant != roster_client.tenant {
             return Err(Problem::OtherTenant { client: cancellation.client });
         }
-        self.update_request(&(cancellation.tenant, cancellation.request_id), |state| state.is_cancelled = true);
+        let request = (cancellation.tenant, cancellation.request_id);
+        self.bind_id(&request, cancellation.intent_digest);
+        self.update_request(&request, |state| state.is_cancelled = true);
         Ok(())
     }
 

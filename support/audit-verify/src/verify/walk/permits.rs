@@ -3,6 +3,7 @@
 
 use super::Walk;
 use super::approvals::LAST_PERMITS;
+use super::id_reuse::SUPERSEDED;
 use crate::verify::finding::{BundleProblem, FreezeProblem, KekProblem, Problem, TokenProblem};
 use crate::verify::ledger::RequestKey;
 use crate::verify::machines::{Machine, MachineId};
@@ -221,7 +222,8 @@ impl Walk<'_> {
 
     /// Returns the intent if the node has permitted it under `bundle`, or under any bundle if that is `None`.
     fn permitted(&self, intent: Digest, bundle: Option<Digest>) -> Option<Rc<Intent>> {
-        self.intent(intent).filter(|_| PERMITS.has(&self.cx.db, &intent, &(self.id, bundle)))
+        let is_current = !SUPERSEDED.has(&self.cx.db, &intent, &self.id);
+        self.intent(intent).filter(|_| is_current && PERMITS.has(&self.cx.db, &intent, &(self.id, bundle)))
     }
 
     fn permits_request(&self, intent: Digest, bundle: Option<Digest>, tenant: &Tenant, request: RequestId) -> bool {
