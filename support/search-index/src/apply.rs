@@ -7,11 +7,11 @@ use crate::particulars::{Flow, Particulars, amount, asset};
 use crate::schema::REQUEST_TABLES;
 use crate::state::{State, Transition};
 use crate::totals::{self, Events, Sign};
-use crate::{class, coverage, forwards, outflow};
+use crate::{class, coverage, forwards, outflow, retention};
 use rusqlite::types::Null;
 use rusqlite::{Connection, OptionalExtension as _, params};
-use tally_domain::Reason;
 use tally_domain::facts::Amount;
+use tally_domain::{ActionKind, Reason};
 use tally_events::{Kind, RequestDetails};
 use tally_policy::{Payout, lookalike_key};
 
@@ -21,11 +21,12 @@ const SUMMARY_MAX_CHARS: usize = 300;
 pub(crate) fn apply(
     c: &Connection,
     event: &IndexEvent,
+    first_stored: u64,
     details: impl FnOnce() -> Result<RequestDetails, ActivityError>,
 ) -> Result<(), ActivityError> {
     let family = event.kind.word().split('.').next().unwrap_or_default();
     let seq = match family {
-        "request" | "limit" | "forward" | "export" => match find_or_insert_request(c, event, details)? {
+        "request" | "limit" | "forward" | "export" => match find_or_insert_request(c, event, first_stored, details)? {
             Some(seq) => update_state(c, seq, event).map(|()| Some(seq))?,
             None => return Ok(()),
         },
@@ -75,6 +76,7 @@ fn stored_kind(c: &Connection, event: &IndexEvent) -> rusqlite::Result<&'static 
 fn find_or_insert_request(
     c: &Connection,
     event: &IndexEvent,
+    first_stored: u64,
     details: impl FnOnce() -> Result<RequestDetails, ActivityError>,
 ) -> Result<Option<i64>, ActivityError> {
     let [tenant, id, intent] = ["tenant", "request", "intent"].map(|field| event.text(field));
@@ -90,6 +92,10 @@ fn find_or_insert_request(
                 c.execute(&format!("DELETE FROM {table} WHERE seq = ?1"), [seq])?;
             }
         }
+        // Pruning lags behind the node, which may have let the tombstone expire already.
+        Some((seq, ..)) if seq.cast_unsigned() < first_stored.min(event.entry) && can_expire(c, seq)? => {
+            retention::delete_request(c, seq)?;
+        }
         Some(_) => return Ok(None),
         // Retention has deleted the request.
         None if event.kind == Kind::Reported => return Ok(None),
@@ -97,6 +103,11 @@ fn find_or_insert_request(
     }
     let seq = event.entry.cast_signed();
     insert_request(c, seq, event, &details()?).map(|()| Some(seq))
+}
+
+fn can_expire(c: &Connection, seq: i64) -> rusqlite::Result<bool> {
+    let action: String = c.query_one("SELECT action FROM detail WHERE seq = ?1", [seq], |row| row.get(0))?;
+    Ok(ActionKind::parse(&action).is_some_and(ActionKind::tombstone_can_expire))
 }
 
 fn insert_request(c: &Connection, seq: i64, event: &IndexEvent, details: &RequestDetails) -> Result<(), ActivityError> {

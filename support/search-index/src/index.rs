@@ -19,6 +19,8 @@ pub struct Index {
     pub(crate) connection: Connection,
     /// The time of the first entry that the node has not dropped, if it has dropped any.
     pub(crate) complete_since: Option<UnixMillis>,
+    /// The index of that entry, or 0.
+    pub(crate) first_stored: u64,
     /// The ranges of entries in which the last pruning left nothing to do.
     pub(crate) pruned: Vec<Range<u64>>,
     /// The day for which old outflow was last deleted.
@@ -95,7 +97,7 @@ impl Index {
             SCHEMA_VERSION => {}
             _ => return Ok(None),
         }
-        Ok(Some(Self { connection, complete_since: None, pruned: Vec::new(), outflow_pruned: None }))
+        Ok(Some(Self { connection, complete_since: None, first_stored: 0, pruned: Vec::new(), outflow_pruned: None }))
     }
 
     /// Indexes the next page of audit log entries before `end`, and returns the entry at which it stopped. Empties the
@@ -111,7 +113,7 @@ impl Index {
         let transaction = self.connection.transaction()?;
         let from = Cursor::load(&transaction)?;
         let page = read(Unread { entries: from.next..end, last_hash: from.last_hash })?;
-        let reached = page.map(|page| index_page(&transaction, &page)).transpose()?;
+        let reached = page.map(|page| index_page(&transaction, &page, self.first_stored)).transpose()?;
         match reached {
             Some(cursor) if cursor == from => {}
             Some(cursor) => cursor.store(&transaction)?,
@@ -135,7 +137,7 @@ impl Index {
         let transaction = self.connection.transaction()?;
         let mut cursor = Cursor::load(&transaction)?;
         for (indexed, details) in all {
-            apply(&transaction, &indexed, || Ok(details))?;
+            apply(&transaction, &indexed, self.first_stored, || Ok(details))?;
             if indexed.entry.cast_signed() >= 0 {
                 cursor = Cursor { next: indexed.entry + 1, last_hash: None };
             }
@@ -147,13 +149,13 @@ impl Index {
 }
 
 /// Indexes one page, and returns where indexing continues.
-pub(crate) fn index_page(c: &Connection, page: &IndexPage) -> Result<Cursor, ActivityError> {
+pub(crate) fn index_page(c: &Connection, page: &IndexPage, first_stored: u64) -> Result<Cursor, ActivityError> {
     for event in &page.events {
         let entry = event.position.entry;
         let data = event.json().get_mut("data").map(serde_json::Value::take).unwrap_or_default();
         let reason = page.reasons.get(&entry).cloned().unwrap_or_default();
         let indexed = IndexEvent { kind: event.kind, entry, time: event.time, data, reason };
-        apply(c, &indexed, || Ok(page.details.get(indexed.text("intent")).cloned().unwrap_or_default()))?;
+        apply(c, &indexed, first_stored, || Ok(page.details.get(indexed.text("intent")).cloned().unwrap_or_default()))?;
     }
     if !page.events.is_empty() {
         trigrams::add_queued(c)?;

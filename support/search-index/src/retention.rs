@@ -45,6 +45,7 @@ impl Index {
     /// Notes that the node has dropped the entries before `first_stored`, which was written at `time`.
     pub fn set_first_stored(&mut self, first_stored: u64, time: UnixMillis) -> Result<(), ActivityError> {
         self.complete_since = Some(time);
+        self.first_stored = first_stored;
         let transaction = self.connection.transaction()?;
         let Cursor { next, last_hash } = Cursor::load(&transaction)?;
         // Checking the last indexed entry must not need the archive either, so that check moves into the gap.
@@ -75,7 +76,7 @@ impl Index {
         }
         let transaction = self.connection.transaction()?;
         let end = gap.entries.end.cast_signed();
-        match page.map(|page| index_page(&transaction, &page)).transpose()? {
+        match page.map(|page| index_page(&transaction, &page, self.first_stored)).transpose()? {
             None => clear(&transaction)?,
             Some(Cursor { next, last_hash }) => {
                 let sql = "UPDATE gap SET next = ?2, hash = ?3 WHERE end_leaf = ?1";
@@ -135,7 +136,7 @@ impl Index {
     }
 }
 
-fn delete_request(c: &Connection, seq: i64) -> rusqlite::Result<()> {
+pub(crate) fn delete_request(c: &Connection, seq: i64) -> rusqlite::Result<()> {
     let sql = "INSERT OR IGNORE INTO pruned_day SELECT time / ?2 * ?2 FROM event WHERE seq = ?1";
     c.prepare_cached(sql)?.execute([seq, DAY_MS.cast_signed()])?;
     for table in REQUEST_TABLES {

@@ -281,3 +281,30 @@ fn a_report_fails_instead_of_leaving_an_invalid_amount_out_of_a_total() {
     let report = index.report(&Scope::All, period, &root, Language::English, KeyRows::All);
     assert!(matches!(report, Err(tally_search_index::ActivityError::InvalidAmount)));
 }
+
+#[test]
+fn a_new_intent_takes_the_id_only_of_a_dropped_call_whose_tombstone_can_expire() {
+    for (action, is_dropped, is_taken) in [
+        ("reveal", true, true),
+        ("wrap", true, true),
+        ("reveal", false, false),
+        ("forward", true, false),
+        ("export", true, false),
+        ("update_card", true, false),
+        ("sign", true, false),
+    ] {
+        let Fixture(_folder, mut index) = fixture();
+        let submitted = |entry: u64, key: &str, action: &str| {
+            let id = RequestId([9; 16]).to_string();
+            let data = json!({ "tenant": "acme", "key": key, "request": id, "intent": key, "action": action });
+            let time = UnixMillis(entry * DAY_MS);
+            let event = IndexEvent { kind: Kind::Submitted, entry, time, data, reason: String::new() };
+            std::iter::once((event, RequestDetails::default()))
+        };
+        index.insert_synthetic_events(submitted(10, "first", action)).unwrap();
+        index.set_first_stored(10 + u64::from(is_dropped), UnixMillis(10 * DAY_MS)).unwrap();
+        index.insert_synthetic_events(submitted(20, "second", "sign")).unwrap();
+        let is_listed = ["first", "second"].map(|key| found(&index, &Scope::All, json!({ "key": key })) == [9]);
+        assert_eq!(is_listed, [!is_taken, is_taken], "{action}");
+    }
+}

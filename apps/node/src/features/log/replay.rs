@@ -99,10 +99,7 @@ pub fn replay_with(
     let timelines = collect_timelines(ctx, from..end)?;
     let mut replay = Replay { ctx, draft, windows: Windows::default(), counts: v1::ReplayCounts::default() };
     scan_requests(ctx, from..end, |entry| {
-        let timeline = timelines.get(&(entry.tenant.clone(), entry.request));
-        let Some(timeline) = timeline.filter(|timeline| timeline.decision_index == entry.index) else {
-            return Ok(true);
-        };
+        let Some(timeline) = timelines.get(&entry.index) else { return Ok(true) };
         let RequestEvent::Decided(logged) = &entry.event else { return Ok(true) };
         if !is_visible(logged) {
             return Ok(true);

@@ -49,10 +49,12 @@ impl Outcome {
 }
 
 /// The history of one request.
+#[derive(Default)]
 pub struct Timeline {
     /// The log index of the effective decision: the last one made by a rule, or else the first.
-    pub decision_index: u64,
-    is_decided_by_rule: bool,
+    decision_index: Option<u64>,
+    /// The intent that a rule has decided on, if its tombstone can expire.
+    expirable_intent: Option<Digest>,
     /// Whether it was signed, as far as this node knows.
     pub signed: bool,
     approvals: Vec<Approval>,
@@ -86,35 +88,41 @@ impl Timeline {
 
     fn record_decision(&mut self, index: u64, logged: &LoggedDecision) {
         let is_decided_by_rule = Outcome::from_verdict(&logged.verdict).is_some();
-        if is_decided_by_rule || !self.is_decided_by_rule {
-            self.decision_index = if is_decided_by_rule { index } else { self.decision_index.min(index) };
-            self.is_decided_by_rule |= is_decided_by_rule;
+        if is_decided_by_rule || self.decision_index.is_none() {
+            self.decision_index = Some(index);
         }
+        if is_decided_by_rule && logged.intent.as_ref().is_some_and(|intent| intent.expirable_since().is_some()) {
+            self.expirable_intent = Some(logged.digest);
+        }
+    }
+
+    /// Whether a decision belongs to a new call under the same ID. While an ID is taken, no rule decides on another intent.
+    fn is_followed_by(&self, logged: &LoggedDecision) -> bool {
+        self.expirable_intent.is_some_and(|intent| intent != logged.digest)
+            && Outcome::from_verdict(&logged.verdict).is_some()
     }
 }
 
-/// Returns the history of every request with a logged decision in these entries.
+/// Returns the history of every request with a logged decision in these entries, by its effective decision.
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
-pub fn collect_timelines(
-    ctx: &LogContext,
-    entries: std::ops::Range<u64>,
-) -> Result<HashMap<(Tenant, RequestId), Timeline>, Refusal> {
+pub fn collect_timelines(ctx: &LogContext, entries: std::ops::Range<u64>) -> Result<HashMap<u64, Timeline>, Refusal> {
     let mut all: HashMap<(Tenant, RequestId), Timeline> = HashMap::new();
+    let mut superseded = Vec::new();
     scan_requests(ctx, entries, |RequestEntry { index, tenant, request, event, .. }| {
-        let timeline = all.entry((tenant, request)).or_insert_with(|| Timeline {
-            decision_index: u64::MAX,
-            is_decided_by_rule: false,
-            signed: false,
-            approvals: Vec::new(),
-        });
+        let timeline = all.entry((tenant, request)).or_default();
         match event {
-            RequestEvent::Decided(logged) => timeline.record_decision(index, &logged),
+            RequestEvent::Decided(logged) => {
+                if timeline.is_followed_by(&logged) {
+                    superseded.push(std::mem::take(timeline));
+                }
+                timeline.record_decision(index, &logged);
+            }
             RequestEvent::Approval(approval) => timeline.approvals.push(approval.0),
             RequestEvent::Completed => timeline.signed = true,
         }
         Ok(true)
     })?;
-    Ok(all)
+    Ok(all.into_values().chain(superseded).filter_map(|timeline| Some((timeline.decision_index?, timeline))).collect())
 }
