@@ -1,9 +1,11 @@
 //! The node's archiving task: what it drops and when, and what it does when it or its archive fails.
 
+mod expiry;
 mod faults;
 mod recovery_key;
 mod repeats;
 mod retention;
+mod steady;
 mod takeover;
 
 use crate::harness::approvers::{board_message, create_board, submit_approval, submit_pending, wait_for_signature};

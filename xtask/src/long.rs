@@ -28,6 +28,9 @@ const YEAR_DAYS: &str = "400";
 /// How long the retention test signs. Its nodes drop hundreds of segments in that time.
 const RETENTION_SECONDS: &str = "200";
 
+/// The simulated days of the run `steady`. Their calls are enough to tell two bytes each from the noise of whole pages.
+const STEADY_DAYS: &str = "60";
+
 /// How long random administration starts new histories of each kind. One takes about a minute.
 const ADMINISTRATION_SECONDS: &str = "900";
 
@@ -49,6 +52,7 @@ pub(crate) struct Part {
 pub(crate) const PARTS: &[Part] = &[
     Part { name: "storm", minutes: 11, run: storm },
     Part { name: "retention", minutes: 5, run: retention },
+    Part { name: "steady", minutes: 8, run: steady },
     Part { name: "year/procedures", minutes: 2, run: procedures },
     Part { name: "year/days", minutes: 12, run: year },
     Part { name: "clients", minutes: 12, run: clients },
@@ -179,6 +183,10 @@ fn year(root: &Path) -> anyhow::Result<()> {
 
 fn retention(root: &Path) -> anyhow::Result<()> {
     cluster_tests(root, "archiving::retention::", "TALLY_RETENTION_SECONDS", RETENTION_SECONDS)
+}
+
+fn steady(root: &Path) -> anyhow::Result<()> {
+    cluster_tests(root, "archiving::steady::", "TALLY_STEADY_DAYS", STEADY_DAYS)
 }
 
 fn all_kills(root: &Path) -> anyhow::Result<()> {

@@ -74,7 +74,7 @@ async fn settle(cluster: &Cluster) -> [Usage; 3] {
 }
 
 /// Runs the audit, and returns the peak of its resident memory.
-fn audit(cluster: &Cluster) -> u64 {
+pub(super) fn audit(cluster: &Cluster) -> u64 {
     cluster.run_text(0, "tally audit export --out logs");
     let mut child = KillOnDrop(cluster.command_line("tally audit verify logs --bundle policy").spawn().unwrap());
     let mut peak_kib = 0;
