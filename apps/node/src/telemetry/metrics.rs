@@ -184,10 +184,12 @@ impl Metrics {
         // Writing to a string does not fail.
         let _ = prometheus_client::encoding::text::encode(&mut text, &self.registry);
         // The library writes `{}` for an empty label set, which some parsers reject.
-        let bare = TABLE.iter().filter(|metric| metric.labels.is_empty());
-        let endings = ["", "_sum", "_count"];
-        let names = bare.flat_map(|metric| endings.map(|ending| format!("{}{ending}", metric.name)));
-        names.fold(text, |text, name| text.replace(&format!("\n{name}{{}} "), &format!("\n{name} ")))
+        text.split_inclusive('\n')
+            .flat_map(|line| match line.split_once('{') {
+                Some((name, rest)) => rest.strip_prefix('}').map_or([line, ""], |value| [name, value]),
+                None => [line, ""],
+            })
+            .collect()
     }
 }
 

@@ -145,3 +145,14 @@ fn recorded_metrics_are_exported_and_label_cardinality_is_bounded() {
     let series = metrics.render().lines().filter(|l| l.starts_with("tally_refusals_total{")).count();
     assert_eq!(series, SERIES_MAX + 1);
 }
+
+#[test]
+fn only_empty_label_sets_are_removed() {
+    let metrics = Metrics::default();
+    metrics.observe(&names::COMMIT_SECONDS, &[], Duration::from_secs(1));
+    metrics.count(&names::REFUSALS, &["POLICY", "a{} b", "client"]);
+    let text = metrics.render();
+    assert!(text.contains(&format!("\n{}_count 1\n", names::COMMIT_SECONDS.name)), "{text}");
+    assert!(text.contains("\"a{} b\"") && text.matches("{}").count() == 1, "{text}");
+    assert!(text.ends_with("# EOF\n"));
+}
