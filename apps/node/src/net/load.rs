@@ -167,9 +167,10 @@ impl Load {
     /// The count of a caller's calls. Counts of callers without calls are dropped: anyone with a certificate can call.
     fn call_counter(&self, caller: &str) -> Arc<AtomicUsize> {
         let mut callers = self.callers.lock();
-        if !callers.contains_key(caller) {
-            callers.retain(|_, calls| Arc::strong_count(calls) > 1);
+        if let Some(calls) = callers.get(caller) {
+            return calls.clone();
         }
+        callers.retain(|_, calls| Arc::strong_count(calls) > 1);
         callers.entry(caller.to_owned()).or_default().clone()
     }
 
@@ -274,16 +275,17 @@ where
         // The instance that was polled ready must take the call, not its clone.
         let mut inner = std::mem::replace(&mut self.inner, clone);
         let load = self.load.clone();
-        let caller = request.extensions().get::<Caller>().map(|caller| caller.key().to_owned()).unwrap_or_default();
-        let path = match request.uri().path() {
-            path if path.starts_with(PEER_PATH_PREFIX) && large::is_marked(&request) => LARGE_PEER_CALL.to_owned(),
-            path => path.to_owned(),
-        };
         let end = Instant::now() + deadline::from_headers(request.headers());
         Box::pin(async move {
             let timed_out = || Ok(reply::status(&Reason::Deadline.into()).into_http());
             let work = async {
-                match load.take_slot(&caller, &path).await {
+                let caller = request.extensions().get::<Caller>().map(Caller::key).unwrap_or_default();
+                let path = match request.uri().path() {
+                    path if path.starts_with(PEER_PATH_PREFIX) && large::is_marked(&request) => LARGE_PEER_CALL,
+                    path => path,
+                };
+                let slot = load.take_slot(caller, path).await;
+                match slot {
                     // The caller's deadline passed before a slot became free.
                     Ok(_) if Instant::now() >= end => timed_out(),
                     Ok(slot) => deadline::run_until(end, Arc::new(slot), inner.call(request)).await,
