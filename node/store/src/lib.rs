@@ -160,6 +160,14 @@ impl SqliteStore {
         records::result_entry(&self.reader(), tenant, request)
     }
 
+    /// Whether this node has released a partial signature in its last attempt at a request.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub fn has_released(&self, tenant: &Tenant, request: &RequestId) -> Result<bool, StoreError> {
+        self.read_request((tenant, request), Rows::Attempts, |c| read::has_released(c, tenant, request))
+    }
+
     /// Lets group commits include all write batches that the callers' runtime has ready. Without a scheduler, a group
     /// has only those that arrived during the previous one. Only the first call has an effect.
     pub fn set_scheduler(&self, scheduler: Box<dyn Scheduler>) {
@@ -178,7 +186,14 @@ impl SqliteStore {
         rows: Rows,
         read: impl FnOnce(&Connection) -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
-        self.writer.read_cache().read(request, rows, || read(&self.reader()))
+        self.writer.read_cache().read(request, rows, || self.look_up(read))
+    }
+
+    /// Reads a few rows that a write is likely to need next. Each commit empties the page caches of all connections but
+    /// the writer's, so this uses that one if it is idle. It counts as an unfinished read either way.
+    fn look_up<T>(&self, read: impl FnOnce(&Connection) -> T) -> T {
+        let reader = self.reader();
+        read(self.writer.idle_connection().as_deref().unwrap_or(&reader))
     }
 
     /// The connection for reads.

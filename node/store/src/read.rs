@@ -81,6 +81,13 @@ pub fn attempts(c: &Connection, tenant: &Tenant, request: &RequestId) -> Result<
     all(c, sql, params![tenant.as_str(), request.0], |row| Ok(stored_attempt(c, row)?.row))
 }
 
+/// Whether the last attempt at a request has a partial signature. Unlike [`attempts`], it unpacks nothing.
+pub fn has_released(c: &Connection, tenant: &Tenant, request: &RequestId) -> Result<bool, StoreError> {
+    let sql = "SELECT partial IS NOT NULL FROM attempt INDEXED BY attempt_by_request
+               WHERE tenant = ?1 AND request = ?2 ORDER BY attempt DESC";
+    Ok(first(c, sql, params![tenant.as_str(), request.0], |row| column(row, 0))?.unwrap_or(false))
+}
+
 /// One key.
 pub fn key(c: &Connection, name: &KeyName) -> Result<Option<KeyRow>, StoreError> {
     first(c, &format!("{KEY_COLUMNS} WHERE name = ?1"), [name.as_str()], key_row)

@@ -118,7 +118,7 @@ impl Vault for SqliteStore {
     }
 
     fn token(&self, domain: &TokenDomain, token: &CardToken) -> Result<Option<TokenRow>, StoreError> {
-        read::token(&self.reader(), domain, token)
+        self.look_up(|c| read::token(c, domain, token))
     }
 
     fn tokens(&self, domain: &TokenDomain, after: Option<&CardToken>, limit: u32) -> Result<Vec<TokenRow>, StoreError> {

@@ -19,7 +19,7 @@ use crate::tables::Memo;
 use files::StoreFiles;
 use futures_channel::oneshot;
 use group::{Failure, Outcomes, Work, write_group};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use queue::{Next, Queue, WRITER_DIED};
 use rusqlite::{Connection, TransactionBehavior};
 use std::ops::{Deref, DerefMut};
@@ -151,6 +151,12 @@ impl Writer {
         HandleGuard { _writing: self.shared.read_cache.begin_write(Affected::Any), handle }
     }
 
+    /// The write connection, for one short read, unless it is in use or a failed rollback has left changes in it.
+    pub fn idle_connection(&self) -> Option<MappedMutexGuard<'_, Connection>> {
+        let handle = self.shared.handle.try_lock().filter(|handle| handle.connection.is_autocommit())?;
+        Some(MutexGuard::map(handle, |handle| &mut handle.connection))
+    }
+
     pub fn read_cache(&self) -> &ReadCache {
         &self.shared.read_cache
     }
@@ -225,7 +231,7 @@ impl Worker {
     }
 
     fn write(&self) {
-        // Only a comparison of replicas competes for the connection, and it holds it while it appends to the journal.
+        // A comparison of replicas holds the connection while it appends to the journal. A slow lookup reports itself.
         self.io.begin_write(Target::Journal);
         let mut handle = self.shared.handle.lock();
         self.io.begin_write(Target::Disk);

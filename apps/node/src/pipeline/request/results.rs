@@ -9,7 +9,7 @@ use crate::state::hsm_keys::HsmKeyEntry;
 use std::sync::Arc;
 use tally_audit::event::IntentSender;
 use tally_domain::{NodeName, Reason, Refusal};
-use tally_ports::store::{AttemptState, WriteBatch};
+use tally_ports::store::WriteBatch;
 use tally_proto::v1;
 use tally_signer::admit::VerifiedIntent;
 use tally_signer::hsm_sign;
@@ -53,8 +53,7 @@ async fn store(ctx: &Arc<Pipeline>, verified: &VerifiedIntent, peer: NodeName, r
     let batch = member::result_batch(received, verified, key, &result, ctx.bundle().roster(), &ctx.boot, now())?;
     commit(ctx, batch).await?;
     // A node that took part in a signature made from a presignature in one call receives the result here.
-    let attempts = if was_known { ctx.store.attempts(&intent.tenant, &intent.request_id)? } else { Vec::new() };
-    let released = attempts.last().is_some_and(|row| matches!(row.state, AttemptState::Released { .. }));
+    let released = was_known && ctx.audit_log.store().has_released(&intent.tenant, &intent.request_id)?;
     ctx.record_signature(&intent.key, if released { SigningRole::Participant } else { SigningRole::Observer });
     Ok(())
 }

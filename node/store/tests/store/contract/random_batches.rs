@@ -82,6 +82,8 @@ fn requests_that_were_looked_up_while_new_give_the_same_results_and_rows() {
                 (approval, s.attempts(tenant, &id), s.request(tenant, &id))
             };
             assert_eq!(rows(&sqlite), rows(&journal), "group {n}");
+            let last = journal.attempts(tenant, &id).unwrap().pop().map(|row| row.state);
+            assert_eq!(sqlite.has_released(tenant, &id), Ok(matches!(last, Some(AttemptState::Released { .. }))));
         }
         let mut write = || {
             let tenant = tenants[generator.pick([0, 1, 1, 1])].clone();
