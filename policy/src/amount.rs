@@ -2,8 +2,6 @@
 //! units may have a fraction, as in 1.5 ETH. The conversion uses exact 256-bit arithmetic, and rounds up to the 4
 //! places that Cedar's `decimal` has.
 
-use cedar_policy::{Context, RestrictedExpression};
-use serde_json::json;
 use tally_domain::decimal;
 use tally_domain::facts::Amount;
 
@@ -28,17 +26,6 @@ pub(crate) fn ten_thousandths(amount: &Amount, decimals: u8) -> Option<i64> {
 pub(crate) fn parse_decimal(text: &str) -> Option<i64> {
     let (whole, part) = text.split_once('.').filter(|(_, part)| part.len() <= PLACES.into())?;
     format!("{whole}{part:0<4}").parse().ok()
-}
-
-/// The same value as [`RestrictedExpression::new_decimal`]. That function starts Cedar's parser to read the word
-/// `decimal`, which takes longer than the rest of a decision. Cedar's JSON format needs no parser.
-pub(crate) fn cedar_decimal(digits: &str) -> RestrictedExpression {
-    decimal_from_json(digits).unwrap_or_else(|| RestrictedExpression::new_decimal(digits))
-}
-
-fn decimal_from_json(digits: &str) -> Option<RestrictedExpression> {
-    let record = json!({ "number": { "__extn": { "fn": "decimal", "arg": digits } } });
-    Context::from_json_value(record, None).ok()?.into_iter().next().map(|(_, number)| number)
 }
 
 /// The largest number that Cedar's `decimal` holds. It stands for an unlimited amount, such as that of an unlimited
@@ -70,16 +57,6 @@ mod tests {
             (u128::MAX, 77, "0.0001"),
         ] {
             assert_eq!(units(n, decimals).as_deref(), Some(text), "{n} with {decimals} decimals");
-        }
-    }
-
-    #[test]
-    fn decimals_from_json_equal_those_of_cedars_constructor() {
-        let evaluate = |number| Context::from_pairs([("n".to_owned(), number)]).ok().and_then(|record| record.get("n"));
-        let numbers = (0..63).map(|shift| decimal::format_fixed(i64::MAX >> shift, PLACES.into()));
-        for digits in numbers.chain(["0.0", "-0.5", "1", "1.00001", "922337203685477.5808", ""].map(String::from)) {
-            let expected = evaluate(RestrictedExpression::new_decimal(&digits));
-            assert_eq!(decimal_from_json(&digits).and_then(evaluate), expected, "{digits}");
         }
     }
 

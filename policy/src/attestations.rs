@@ -5,7 +5,8 @@
 
 use crate::bundle::rules::{Effect, Rule};
 use crate::bundle::{Bundle, RiskProvider};
-use cedar_policy::{Context, Request, RestrictedExpression};
+use crate::context::{Field, Term, partial_context};
+use cedar_policy::Request;
 use std::collections::BTreeMap;
 use tally_domain::source::{Attestation, is_signed_by};
 use tally_domain::{Coded, Intent, ModelName, RiskProviderName, UnixMillis};
@@ -87,18 +88,17 @@ impl<'a> VerifiedAttestations<'a> {
     }
 
     /// Returns one record of the Cedar request context for each valid attestation, named after its risk provider.
-    pub(crate) fn records(&self) -> impl Iterator<Item = (String, RestrictedExpression)> {
+    pub(crate) fn records(&self) -> impl Iterator<Item = Field> {
         self.0.iter().filter_map(|(name, (provider, attestation))| {
             let attestation = attestation.as_ref().ok()?;
-            let text = |word: &str| RestrictedExpression::new_string(word.into());
             let score = attestation.score.filter(|_| provider.max_score.is_some());
             let verdict = attestation.verdict.as_ref().filter(|_| !provider.verdicts.is_empty());
             let fields = [
-                Some(("model".into(), text(attestation.model.as_str()))),
-                score.map(|score| ("score".into(), RestrictedExpression::new_long(score.into()))),
-                verdict.map(|verdict| ("verdict".into(), text(verdict.as_str()))),
+                Some(("model".into(), Term::text(attestation.model.as_str()))),
+                score.map(|score| ("score".into(), Term::long(score.into()))),
+                verdict.map(|verdict| ("verdict".into(), Term::text(verdict.as_str()))),
             ];
-            Some((name.to_string(), RestrictedExpression::new_record(fields.into_iter().flatten()).ok()?))
+            Some((name.as_str().into(), Term::record(fields.into_iter().flatten())?))
         })
     }
 
@@ -215,7 +215,7 @@ impl Bundle {
         let request = |action: &str| {
             let client = self.vocabulary.client(intent.client.as_str());
             let key = intent.key.as_str();
-            let context = Context::from_pairs(verified.records()).ok()?;
+            let context = partial_context(verified.records())?;
             Request::new(client, self.vocabulary.action(action), self.vocabulary.key(key), context, None).ok()
         };
         for permit in self.rules.list().iter().filter(|rule| rules.split(',').any(|id| id == rule.id)) {

@@ -17,17 +17,18 @@ mod token;
 mod value;
 mod wrap;
 
-use crate::amount::{cedar_decimal, whole_units};
+use crate::amount::whole_units;
 use crate::approvals::{ApprovalRequirement, Approvals};
 use crate::attestations::{MissingAttestation, VerifiedAttestations};
 use crate::bundle::rules::{Effect, Rule, is_visible};
 use crate::bundle::vocabulary::VALUE;
 use crate::bundle::{Asset, BatchReading, Bundle, actions};
 use crate::charges::{charges_or_bucket, payments_in_bucket};
+use crate::context::{Field, Term, checked_request};
 use crate::outlay::Outlay;
 use crate::request::{DecisionRequest, PolicyAction};
 use crate::summary::MESSAGE_DISPLAY_MAX_BYTES;
-use cedar_policy::{Context, Request, RestrictedExpression};
+use cedar_policy::Request;
 use records::{bundle_record, hsm_spec_record, key_record, message_record, raw_record, scope_record, spec_record};
 use std::cell::OnceCell;
 use tally_domain::facts::{AddressProof, Amount, AssetRef, Facts, OpaqueFacts};
@@ -264,7 +265,7 @@ fn by_rules(bundle: &Bundle, request: &DecisionRequest<'_>, approvals: &Approval
     }
 }
 
-type Fields = Vec<(String, RestrictedExpression)>;
+type Fields = Vec<Field>;
 
 struct Evaluator<'a> {
     bundle: &'a Bundle,
@@ -317,7 +318,7 @@ impl Evaluator<'_> {
         let mut record = vec![
             ("chain".into(), text(&facts.chain)),
             ("to".into(), self.address(&facts.to)),
-            ("instructions".into(), RestrictedExpression::new_set(names.map(text))),
+            ("instructions".into(), Term::set(names.map(text))),
         ];
         let outlay = || self.content.map(|content| Outlay::of(self.bundle, self.key, content)).unwrap_or_default();
         match records::outlay(self.bundle, &facts.chain, *self.outlay.get_or_init(outlay)) {
@@ -336,8 +337,8 @@ impl Evaluator<'_> {
         }
     }
 
-    fn address(&self, address: &str) -> RestrictedExpression {
-        RestrictedExpression::new_entity_uid(self.bundle.vocabulary.address(address))
+    fn address(&self, address: &str) -> Term {
+        Term::entity(self.bundle.vocabulary.address(address))
     }
 
     fn evaluate(&self, action: &str, fields: Fields) -> Decision {
@@ -401,25 +402,18 @@ impl Evaluator<'_> {
         let vocabulary = &self.bundle.vocabulary;
         let descriptor = actions::find(action)?;
         fields.retain(|(name, _)| is_visible(descriptor.record, name, self.bundle.edition()));
-        let now = vec![
-            ("hour".into(), RestrictedExpression::new_long(self.now.hour_utc().into())),
-            ("weekday".into(), RestrictedExpression::new_long(self.now.weekday_utc().into())),
+        let now = [
+            ("hour".into(), Term::long(self.now.hour_utc().into())),
+            ("weekday".into(), Term::long(self.now.weekday_utc().into())),
         ];
-        let facts = [
-            (descriptor.record.into(), RestrictedExpression::new_record(fields).ok()?),
-            ("now".into(), RestrictedExpression::new_record(now).ok()?),
-        ];
-        let context = Context::from_pairs(
-            facts.into_iter().chain(self.attestations.records()).chain(quantity.record(self.bundle)),
-        );
-        Request::new(
+        let facts = [(descriptor.record.into(), Term::record(fields)?), ("now".into(), Term::record(now)?)];
+        checked_request(
             vocabulary.client(self.client.as_str()),
             vocabulary.action(action),
             if descriptor.is_on_domain() { vocabulary.domain(self.key) } else { vocabulary.key(self.key) },
-            context.ok()?,
-            Some(vocabulary.request_schema()),
+            facts.into_iter().chain(self.attestations.records()).chain(quantity.record(self.bundle)),
+            vocabulary.request_schema(),
         )
-        .ok()
     }
 }
 
@@ -503,16 +497,16 @@ fn asset_kind(asset: &AssetRef) -> Phrase {
     }
 }
 
-fn asset_decimal(what: &str, amount: &Amount, asset: &Asset) -> Result<RestrictedExpression, String> {
+fn asset_decimal(what: &str, amount: &Amount, asset: &Asset) -> Result<Term, String> {
     decimal(what, amount, &asset.symbol, asset.decimals)
 }
 
-fn decimal(what: &str, amount: &Amount, unit: &str, decimals: u8) -> Result<RestrictedExpression, String> {
+fn decimal(what: &str, amount: &Amount, unit: &str, decimals: u8) -> Result<Term, String> {
     whole_units(amount, decimals)
-        .map(|digits| cedar_decimal(&digits))
+        .map(|digits| Term::decimal(&digits))
         .ok_or_else(|| format!("the {what} in {unit} is more than a rule can express"))
 }
 
-fn text(s: &str) -> RestrictedExpression {
-    RestrictedExpression::new_string(s.into())
+fn text(s: &str) -> Term {
+    Term::text(s)
 }

@@ -32,6 +32,7 @@ mod audit_rules;
 mod bundle;
 mod charges;
 mod cluster_wide;
+mod context;
 mod decide;
 mod diff;
 mod display;

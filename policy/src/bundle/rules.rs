@@ -44,6 +44,7 @@ use source::{NormalizedText, Token};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::str::FromStr;
+use std::sync::Arc;
 use tally_domain::Edition;
 
 /// The maximum number of rules in a bundle. A decision considers each one, and 1,000 take about two milliseconds, less
@@ -114,7 +115,7 @@ pub(crate) struct Evaluation<'a> {
     /// The rules that read a missing attestation or value, in file order, each with the record's name.
     pub(crate) missing_records: Vec<(&'a Rule, String)>,
     /// The indices of the scopes that match.
-    scopes: BTreeSet<usize>,
+    scopes: Arc<BTreeSet<usize>>,
 }
 
 /// The text of the file while it is checked.
@@ -234,7 +235,7 @@ impl Rules {
         let mut errors: Vec<_> = others.into_iter().map(|failed| failed.message).collect();
         errors.sort();
         let has_effect = |effect| move |rule: &&Rule| rule.effect == effect;
-        let rules = self.list.iter().filter(|rule| matched.rules.contains(&rule.id));
+        let rules = matched.rules.iter().filter_map(|index| self.list.get(*index));
         let forbids: Vec<_> = rules.clone().filter(has_effect(Effect::Forbid)).collect();
         let permitted = forbids.is_empty() && rules.clone().next().is_some();
         let decided_by = if forbids.is_empty() { rules.collect() } else { forbids };
@@ -293,7 +294,7 @@ impl Rules {
             text: source::span(file, parsed.tokens).to_owned(),
             ast,
             conditions: conditions.collect::<Result<_, _>>()?,
-            scope: self.scopes.add(&parsed.policy)?,
+            scope: self.scopes.add(self.list.len(), &parsed.policy)?,
         })
     }
 }

@@ -3,9 +3,9 @@
 use super::exact::ExactFields;
 use super::value::Quantity;
 use super::{Decision, Denial, Evaluator, Fields, asset_decimal, deny_with_error, pending, text};
-use crate::amount::{DECIMAL_MAX, cedar_decimal};
+use crate::amount::DECIMAL_MAX;
+use crate::context::Term;
 use crate::transfers::Transfers;
-use cedar_policy::RestrictedExpression;
 use tally_domain::facts::{Allowance, AllowanceCap, Amount, AssetRef, Authorization, TransactionFacts, TypedDataFacts};
 use tally_domain::{Edition, UnixMillis};
 
@@ -15,7 +15,7 @@ struct Grant<'a> {
     method: &'a str,
     contract: &'a str,
     domain: &'a str,
-    fee: RestrictedExpression,
+    fee: Term,
 }
 
 impl Evaluator<'_> {
@@ -38,7 +38,7 @@ impl Evaluator<'_> {
         if let Some(Authorization::Transfer { movement, .. }) = typed.authorization.as_deref() {
             let transfers = Transfers::of_authorization(self.bundle, self.key, &typed.chain, movement);
             let exact = ExactFields::for_authorization(&transfers);
-            let no_fee = cedar_decimal("0.0");
+            let no_fee = Term::decimal("0.0");
             let decide = |(action, one)| self.movement_with_fee(action, &typed.chain, Ok(no_fee.clone()), one, &exact);
             let decision = pending::combine(transfers.decided().map(decide));
             return decision.unwrap_or_else(|| deny_with_error("the authorization moves nothing".into()));
@@ -49,7 +49,7 @@ impl Evaluator<'_> {
                 method: &typed.primary_type,
                 contract: &typed.contract,
                 domain: &typed.name,
-                fee: cedar_decimal("0.0"),
+                fee: Term::decimal("0.0"),
             };
             self.allowance(grant, allowance)
         });
@@ -65,7 +65,7 @@ impl Evaluator<'_> {
             ("contract".into(), self.address(&typed.contract)),
             ("salt".into(), text(&typed.salt)),
             ("primary".into(), text(&typed.primary_type)),
-            ("fields".into(), RestrictedExpression::new_set(fields)),
+            ("fields".into(), Term::set(fields)),
         ];
         self.evaluate("sign_typed_data", record)
     }
@@ -98,7 +98,7 @@ impl Evaluator<'_> {
             return opaque();
         }
         let (amount, quantity) = match allowance.cap {
-            AllowanceCap::UpTo(zero) if zero == Amount::from(0) => (cedar_decimal("0.0"), Quantity::Zero),
+            AllowanceCap::UpTo(zero) if zero == Amount::from(0) => (Term::decimal("0.0"), Quantity::Zero),
             AllowanceCap::UpTo(_) | AllowanceCap::Unlimited => (decimal_max(), Quantity::Unknown),
         };
         let unlimited = allowance.cap == AllowanceCap::Unlimited;
@@ -118,10 +118,10 @@ impl Evaluator<'_> {
         grant: Grant<'_>,
         allowance: &Allowance,
         (asset, item): (&str, &str),
-        amount: RestrictedExpression,
+        amount: Term,
         unlimited: bool,
     ) -> Fields {
-        let minutes = |timestamp| RestrictedExpression::new_long(minutes_until(self.now, timestamp));
+        let minutes = |timestamp| Term::long(minutes_until(self.now, timestamp));
         vec![
             ("chain".into(), text(grant.chain)),
             ("method".into(), text(grant.method)),
@@ -130,7 +130,7 @@ impl Evaluator<'_> {
             ("asset".into(), text(asset)),
             ("item".into(), text(item)),
             ("amount".into(), amount),
-            ("unlimited".into(), RestrictedExpression::new_bool(unlimited)),
+            ("unlimited".into(), Term::bool(unlimited)),
             ("owner".into(), self.address(&allowance.owner)),
             ("spender".into(), self.address(&allowance.spender)),
             ("deadline_minutes".into(), minutes(allowance.submit_by)),
@@ -140,8 +140,8 @@ impl Evaluator<'_> {
     }
 }
 
-fn decimal_max() -> RestrictedExpression {
-    cedar_decimal(DECIMAL_MAX)
+fn decimal_max() -> Term {
+    Term::decimal(DECIMAL_MAX)
 }
 
 /// Returns the minutes until a Unix time in seconds, rounded up. Returns 0 if that time has passed, and `i64::MAX` if

@@ -1,10 +1,10 @@
 //! Evaluates the policy for calls to EVM contracts whose ABI is in the bundle.
 
 use super::{Decision, Evaluator, Fields, asset_decimal, deny_with_error, pending, text};
-use crate::amount::{DECIMAL_MAX, cedar_decimal};
+use crate::amount::DECIMAL_MAX;
 use crate::bundle::{Call, Value};
+use crate::context::Term;
 use crate::decide::decimal;
-use cedar_policy::RestrictedExpression;
 use tally_domain::facts::{Amount, AssetRef, Movement, Paths, TransactionFacts};
 
 impl Evaluator<'_> {
@@ -17,7 +17,7 @@ impl Evaluator<'_> {
         let mut args = Fields::new();
         for (name, value) in &call.args {
             match self.value(value) {
-                Ok(expression) => args.push(((*name).to_owned(), expression)),
+                Ok(term) => args.push(((*name).into(), term)),
                 Err(too_large) => return deny_with_error(format!("argument {name}: {too_large}")),
             }
         }
@@ -26,7 +26,7 @@ impl Evaluator<'_> {
             (Ok(value), Ok(fee)) => (value, fee),
             (Err(too_large), _) | (_, Err(too_large)) => return deny_with_error(too_large),
         };
-        let Ok(args) = RestrictedExpression::new_record(args) else {
+        let Some(args) = Term::record(args) else {
             return deny_with_error(format!("two arguments of {} have the same name", call.action()));
         };
         let record = vec![
@@ -43,27 +43,26 @@ impl Evaluator<'_> {
             .unwrap_or_else(|| deny_with_error("the transaction contains no call".into()))
     }
 
-    fn value(&self, value: &Value) -> Result<RestrictedExpression, String> {
+    fn value(&self, value: &Value) -> Result<Term, String> {
         Ok(match value {
             Value::Address(address) => self.address(address),
-            Value::Bool(b) => RestrictedExpression::new_bool(*b),
-            Value::Long(n) => RestrictedExpression::new_long(*n),
+            Value::Bool(b) => Term::bool(*b),
+            Value::Long(n) => Term::long(*n),
             Value::Units { amount, symbol, decimals } => match decimal("amount", amount, symbol, *decimals) {
                 // Some contracts interpret the maximum `uint256` as "the whole balance" (Aave's `withdraw`, for one).
                 // Rules see it as an unlimited amount, so that a rule that bounds the argument does not permit it.
-                Err(_) if *amount == Amount::MAX => cedar_decimal(DECIMAL_MAX),
+                Err(_) if *amount == Amount::MAX => Term::decimal(DECIMAL_MAX),
                 other => other?,
             },
             Value::Text(string) => text(string),
             Value::Set(all) => {
                 let all = all.iter().map(|one| self.value(one)).collect::<Result<Vec<_>, _>>()?;
-                RestrictedExpression::new_set(all)
+                Term::set(all)
             }
             Value::Record(fields) => {
-                let fields = fields.iter().map(|(name, value)| Ok((name.clone(), self.value(value)?)));
+                let fields = fields.iter().map(|(name, value)| Ok((name.into(), self.value(value)?)));
                 let fields = fields.collect::<Result<Fields, String>>()?;
-                RestrictedExpression::new_record(fields)
-                    .map_err(|_| "two of its values have the same name".to_owned())?
+                Term::record(fields).ok_or("two of its values have the same name")?
             }
         })
     }

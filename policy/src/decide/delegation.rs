@@ -2,8 +2,8 @@
 
 use super::{Decision, Evaluator, asset_decimal, deny_with_error, text};
 use crate::bundle::actions::DELEGATE_RESOURCE;
+use crate::context::Term;
 use crate::transfers::path_text;
-use cedar_policy::RestrictedExpression;
 use tally_domain::facts::{AssetRef, Delegation};
 
 impl Evaluator<'_> {
@@ -24,7 +24,7 @@ impl Evaluator<'_> {
             ("to".into(), self.address(to)),
             ("from_path".into(), text(&path_text(paths.from.as_ref()))),
             ("to_path".into(), text(&path_text(paths.to.as_ref()))),
-            ("lock_blocks".into(), RestrictedExpression::new_long(i64::try_from(*lock_blocks).unwrap_or(i64::MAX))),
+            ("lock_blocks".into(), Term::long(i64::try_from(*lock_blocks).unwrap_or(i64::MAX))),
         ];
         self.evaluate(DELEGATE_RESOURCE, record)
     }

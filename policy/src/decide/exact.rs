@@ -7,8 +7,8 @@
 use super::{Fields, text};
 use crate::bundle::Bundle;
 use crate::bundle::vocabulary::EXACT_FIELDS;
+use crate::context::Term;
 use crate::transfers::{Flow, Transfer, Transfers};
-use cedar_policy::RestrictedExpression;
 use std::collections::BTreeMap;
 use tally_domain::facts::{Amount, SpendFacts, SpendTerms};
 
@@ -63,7 +63,7 @@ impl<'a> ExactFields<'a> {
 
     /// The fields for a movement of this amount: those of [`EXACT_FIELDS`] in their order, and the fee without rent.
     pub(super) fn fields(&self, movement: &Transfer<'_>, amount: &Amount) -> Fields {
-        let long = RestrictedExpression::new_long;
+        let long = Term::long;
         let count = |n: usize| long(n.try_into().unwrap_or(i64::MAX));
         let total = |flow| self.totals.get(&(flow, movement.asset.contract())).copied().unwrap_or_default();
         let values = [
@@ -76,11 +76,11 @@ impl<'a> ExactFields<'a> {
             count(self.payees),
             long(self.lock_time.into()),
             text(&self.memo),
-            RestrictedExpression::new_bool(self.durable),
+            Term::bool(self.durable),
         ];
         let network_fee = self.fee.to_u128().map_or(self.fee, |fee| fee.saturating_sub(self.rent).into());
         let fields = EXACT_FIELDS.into_iter().zip(values).chain([("network_fee_units", long(units(&network_fee)))]);
-        fields.map(|(name, value)| (name.to_owned(), value)).collect()
+        fields.map(|(name, value)| (name.into(), value)).collect()
     }
 }
 

@@ -8,8 +8,8 @@ use super::value::Quantity;
 use super::{Decision, Denial, Evaluator, asset_decimal, builtin_denial, deny_with_error, pending, text};
 use crate::bundle::AssetAmount;
 use crate::bundle::rules::{Rule, reads_field};
+use crate::context::Term;
 use crate::transfers::{Transfer, Transfers, path_text};
-use cedar_policy::RestrictedExpression;
 use std::collections::BTreeSet;
 use tally_domain::facts::{Amount, AssetRef, CLOSE_ACCOUNT, OpaqueFacts, Payee, TransactionFacts};
 use tally_domain::{Edition, Reason, coded, phrase};
@@ -69,7 +69,7 @@ impl Evaluator<'_> {
         &self,
         action: &str,
         chain: &str,
-        fee: Result<RestrictedExpression, String>,
+        fee: Result<Term, String>,
         one: &Transfer<'_>,
         exact: &ExactFields<'_>,
     ) -> Decision {
@@ -100,7 +100,7 @@ impl Evaluator<'_> {
             ("fee".into(), fee),
             ("from_path".into(), text(&one.from_path)),
             ("to_path".into(), text(&path_text(one.to_path))),
-            ("to_program".into(), RestrictedExpression::new_bool(one.payee == Payee::ProgramAddress)),
+            ("to_program".into(), Term::bool(one.payee == Payee::ProgramAddress)),
         ];
         record.extend(exact.fields(one, &resolved.amount));
         let quantity = quantity(one, &resolved);

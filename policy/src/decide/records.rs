@@ -2,8 +2,8 @@
 
 use super::{Fields, asset_decimal, text};
 use crate::bundle::Bundle;
+use crate::context::Term;
 use crate::outlay::Outlay;
-use cedar_policy::RestrictedExpression;
 use tally_domain::facts::{AssetRef, JwtFacts, MessageFacts, RawFacts, ReservesFacts};
 use tally_domain::key::change::ChangeFacts;
 use tally_domain::key::end::KeyShape;
@@ -11,10 +11,7 @@ use tally_domain::{Backing, Edition, ExactHsmKeySpec, KeySpec, NodeName, Scope};
 
 pub(super) fn message_record(message: &MessageFacts) -> Fields {
     let bytes = i64::try_from(message.bytes).unwrap_or(i64::MAX);
-    vec![
-        ("bytes".into(), RestrictedExpression::new_long(bytes)),
-        ("text".into(), RestrictedExpression::new_bool(message.text)),
-    ]
+    vec![("bytes".into(), Term::long(bytes)), ("text".into(), Term::bool(message.text))]
 }
 
 pub(super) fn reserves(ReservesFacts { chain, challenge, block, .. }: &ReservesFacts) -> Fields {
@@ -26,20 +23,20 @@ pub(super) fn trial(run: &tally_domain::Digest) -> Fields {
 }
 
 pub(super) fn jwt(jwt: &JwtFacts) -> Fields {
-    let set = |texts: &[String]| RestrictedExpression::new_set(texts.iter().map(|one| text(one)));
+    let set = |texts: &[String]| Term::set(texts.iter().map(|one| text(one)));
     let lifetime = i64::try_from(jwt.lifetime_seconds()).unwrap_or(i64::MAX);
     vec![
         ("iss".into(), text(&jwt.issuer)),
         ("aud".into(), set(&jwt.audiences)),
         ("sub".into(), text(&jwt.subject)),
-        ("lifetime_seconds".into(), RestrictedExpression::new_long(lifetime)),
+        ("lifetime_seconds".into(), Term::long(lifetime)),
         ("claims".into(), set(&jwt.claims)),
         ("typ".into(), text(&jwt.token_type)),
     ]
 }
 
 pub(super) fn raw_record(raw: &RawFacts) -> Fields {
-    vec![("bytes".into(), RestrictedExpression::new_long(i64::try_from(raw.bytes).unwrap_or(i64::MAX)))]
+    vec![("bytes".into(), Term::long(i64::try_from(raw.bytes).unwrap_or(i64::MAX)))]
 }
 
 /// The value and the fee of opaque content. Each is absent unless it is known and `assets.toml` lists the native coin.
@@ -57,8 +54,8 @@ pub(super) fn hsm_spec_record(spec: &ExactHsmKeySpec) -> Fields {
         ("backing".into(), text(Backing::Hsm.as_str())),
         ("scheme".into(), text(spec.scheme.as_str())),
         ("purpose".into(), text(spec.purpose.as_str())),
-        ("t".into(), RestrictedExpression::new_long(1)),
-        ("n".into(), RestrictedExpression::new_long(1)),
+        ("t".into(), Term::long(1)),
+        ("n".into(), Term::long(1)),
     ]
 }
 
@@ -70,10 +67,10 @@ pub(super) fn key_record(shape: &KeyShape) -> Fields {
 }
 
 pub(super) fn shares_record(ChangeFacts { params, after, .. }: &ChangeFacts) -> Fields {
-    let set = |nodes: &[NodeName]| RestrictedExpression::new_set(nodes.iter().map(|node| text(node.as_str())));
+    let set = |nodes: &[NodeName]| Term::set(nodes.iter().map(|node| text(node.as_str())));
     vec![
-        ("t".into(), RestrictedExpression::new_long(after.threshold.t().into())),
-        ("n".into(), RestrictedExpression::new_long(after.threshold.n().into())),
+        ("t".into(), Term::long(after.threshold.t().into())),
+        ("n".into(), Term::long(after.threshold.n().into())),
         ("nodes".into(), set(&after.nodes)),
         ("repaired".into(), set(&params.change.repaired())),
     ]
@@ -81,7 +78,7 @@ pub(super) fn shares_record(ChangeFacts { params, after, .. }: &ChangeFacts) -> 
 
 pub(super) fn bundle_record(version: u64) -> Fields {
     let version = i64::try_from(version).unwrap_or(i64::MAX);
-    vec![("version".into(), RestrictedExpression::new_long(version))]
+    vec![("version".into(), Term::long(version))]
 }
 
 pub(super) fn spec_record(spec: &KeySpec) -> Fields {
@@ -89,8 +86,8 @@ pub(super) fn spec_record(spec: &KeySpec) -> Fields {
         ("backing".into(), text(Backing::Threshold.as_str())),
         ("scheme".into(), text(spec.scheme.as_str())),
         ("purpose".into(), text(spec.purpose.as_str())),
-        ("t".into(), RestrictedExpression::new_long(spec.threshold.t().into())),
-        ("n".into(), RestrictedExpression::new_long(spec.threshold.n().into())),
+        ("t".into(), Term::long(spec.threshold.t().into())),
+        ("n".into(), Term::long(spec.threshold.n().into())),
     ]
 }
 

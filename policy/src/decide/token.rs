@@ -3,7 +3,7 @@
 use super::value::Quantity;
 use super::{Decision, Evaluator, Fields, decimal, deny_with_error, text};
 use crate::bundle::actions::{EXPORT, FORWARD, LIST_TOKENS, UPDATE_CARD};
-use cedar_policy::RestrictedExpression;
+use crate::context::Term;
 use tally_domain::token::{DomainFacts, ExportFacts, ForwardFacts, TokenFacts};
 
 impl Evaluator<'_> {
@@ -50,7 +50,7 @@ impl Evaluator<'_> {
         if recipient.expires.is_some_and(|expires| expires <= self.now) {
             return deny_with_error(format!("the key of recipient `{name}` has expired"));
         }
-        let rows = RestrictedExpression::new_long(facts.rows.into());
+        let rows = Term::long(facts.rows.into());
         let has_approvals = |id: &str| self.bundle.full_rules().iter().any(|r| r.id == id && !r.approvals.is_empty());
         match self.evaluate(EXPORT, vec![("recipient".into(), text(name.as_str())), ("rows".into(), rows)]) {
             // Loading refuses such a permit. An export discloses every card, so it does not rely on that check alone.
@@ -71,6 +71,6 @@ impl Evaluator<'_> {
 }
 
 fn token_record(purpose: &str, form: &str, rows: u32) -> Fields {
-    let rows = RestrictedExpression::new_long(rows.into());
+    let rows = Term::long(rows.into());
     vec![("purpose".into(), text(purpose)), ("form".into(), text(form)), ("rows".into(), rows)]
 }

@@ -3,11 +3,11 @@
 //! A value that is not known is omitted from the context, like a missing attestation. A permit that reads it does not
 //! match, and a forbid that reads it denies.
 
-use crate::amount::{DECIMAL_MAX, cedar_decimal, ten_thousandths, whole_units};
+use crate::amount::{DECIMAL_MAX, ten_thousandths, whole_units};
 use crate::bundle::rules::Band;
 use crate::bundle::vocabulary::VALUE;
 use crate::bundle::{Asset, Bundle, VALUE_DECIMALS};
-use cedar_policy::RestrictedExpression;
+use crate::context::{Field, Term};
 use tally_domain::facts::Amount;
 use tally_domain::{Currency, Text, coded};
 
@@ -55,10 +55,10 @@ impl<'a> Quantity<'a> {
     }
 
     /// The record for Cedar. It saturates, so an unlimited or oversized value exceeds every bound.
-    pub(super) fn record(self, bundle: &Bundle) -> Option<(String, RestrictedExpression)> {
+    pub(super) fn record(self, bundle: &Bundle) -> Option<Field> {
         let digits = whole_units(&self.value(bundle)?, VALUE_DECIMALS);
-        let amount = cedar_decimal(digits.as_deref().unwrap_or(DECIMAL_MAX));
-        Some((VALUE.into(), RestrictedExpression::new_record([("amount".into(), amount)]).ok()?))
+        let amount = Term::decimal(digits.as_deref().unwrap_or(DECIMAL_MAX));
+        Some((VALUE.into(), Term::record([("amount".into(), amount)])?))
     }
 
     pub(super) fn class(self, bundle: &Bundle) -> ValueClass {

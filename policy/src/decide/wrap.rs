@@ -1,7 +1,7 @@
 //! Builds the Cedar requests for KEKs.
 
 use super::{Decision, Evaluator, Fields, text};
-use cedar_policy::RestrictedExpression;
+use crate::context::Term;
 use tally_domain::{Edition, KekChange, KekNumber, WrapFacts};
 
 const MS_PER_HOUR: u64 = 3_600 * 1_000;
@@ -11,10 +11,10 @@ impl Evaluator<'_> {
         let pairs = facts.context.pairs().map(|(key, value)| text(&format!("{key}={value}")));
         let bytes = i64::try_from(facts.bytes).unwrap_or(i64::MAX);
         let record = vec![
-            ("context".into(), RestrictedExpression::new_set(pairs)),
-            ("bytes".into(), RestrictedExpression::new_long(bytes)),
-            ("plaintext".into(), RestrictedExpression::new_bool(facts.plaintext)),
-            ("version".into(), RestrictedExpression::new_long(facts.version.0.into())),
+            ("context".into(), Term::set(pairs)),
+            ("bytes".into(), Term::long(bytes)),
+            ("plaintext".into(), Term::bool(facts.plaintext)),
+            ("version".into(), Term::long(facts.version.0.into())),
         ];
         self.evaluate(facts.kind.as_str(), record)
     }
@@ -39,7 +39,7 @@ impl Evaluator<'_> {
 fn kek_record(change: &str, version: KekNumber, delay_hours: i64) -> Fields {
     vec![
         ("change".into(), text(change)),
-        ("version".into(), RestrictedExpression::new_long(version.0.into())),
-        ("delay_hours".into(), RestrictedExpression::new_long(delay_hours)),
+        ("version".into(), Term::long(version.0.into())),
+        ("delay_hours".into(), Term::long(delay_hours)),
     ]
 }

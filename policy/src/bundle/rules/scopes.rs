@@ -12,12 +12,18 @@ use super::conditions::absent_attribute;
 use crate::error::Problem;
 use cedar_policy::pst::{self, ActionConstraint, Effect, PrincipalConstraint, ResourceConstraint, Template};
 use cedar_policy::{AuthorizationError, Authorizer, Entities, EntityUid, Policy, PolicyId, PolicySet, Request};
+use cedar_policy_core::ast::{self, Expr, SlotEnv, Value};
+use cedar_policy_core::evaluator::Evaluator;
+use cedar_policy_core::extensions::Extensions;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 
 /// The maximum number of cached combinations of client, action and key, at about 500 bytes each. The cache is cleared
 /// when it is full.
 const CACHE_ENTRIES_MAX: usize = 4_096;
+
+type ScopeIndices = Arc<BTreeSet<usize>>;
 
 /// All scopes of a bundle and the rules of each.
 #[derive(Default)]
@@ -27,7 +33,7 @@ pub(super) struct Scopes {
     /// any.
     by_actions: BTreeMap<Option<Vec<EntityUid>>, PolicySet>,
     /// The indices of the scopes that match a principal, an action and a resource.
-    matching: Mutex<HashMap<[Option<EntityUid>; 3], BTreeSet<usize>>>,
+    matching: Mutex<HashMap<[Option<EntityUid>; 3], ScopeIndices>>,
 }
 
 struct Scope {
@@ -35,15 +41,33 @@ struct Scope {
     id: PolicyId,
     /// The rules that have this scope, reduced to their effect and conditions.
     rules: PolicySet,
+    bodies: Vec<RuleBody>,
+}
+
+/// A rule's `when` and `unless` clauses, as the one expression that Cedar makes of them.
+struct RuleBody {
+    /// The rule's position in the file.
+    index: usize,
+    id: PolicyId,
+    clauses: Option<Expr>,
+}
+
+impl RuleBody {
+    /// `None` if the evaluation fails.
+    fn holds(&self, evaluator: &Evaluator<'_>) -> Option<bool> {
+        let Some(clauses) = &self.clauses else { return Some(true) };
+        let value = evaluator.interpret(clauses, &SlotEnv::new()).ok()?;
+        [true, false].into_iter().find(|truth| value == Value::from(*truth))
+    }
 }
 
 /// Cedar's answer to a request.
 #[derive(Default)]
 pub(super) struct MatchResult {
     /// The indices of the scopes that match.
-    pub(super) scopes: BTreeSet<usize>,
-    /// The matching rules. If a forbid in a scope matches, that scope's permits are omitted.
-    pub(super) rules: BTreeSet<String>,
+    pub(super) scopes: ScopeIndices,
+    /// The positions of the matching rules in the file. If a forbid matches, permits may be omitted.
+    pub(super) rules: BTreeSet<usize>,
     /// Rules that could not be evaluated.
     pub(super) failed: Vec<RuleFailure>,
 }
@@ -57,8 +81,8 @@ pub(super) struct RuleFailure {
 }
 
 impl Scopes {
-    /// Adds a rule and returns the index of its scope.
-    pub(super) fn add(&mut self, rule: &Policy) -> Result<usize, Problem> {
+    /// Adds the rule at this position in the file, and returns the index of its scope.
+    pub(super) fn add(&mut self, position: usize, rule: &Policy) -> Result<usize, Problem> {
         let internal = || Problem::Internal { what: "scope of a rule" };
         let rule_body = rule.to_pst().map_err(|_| internal())?;
         let rule_body = rule_body.body();
@@ -77,7 +101,10 @@ impl Scopes {
         let existing = self.list.iter().position(|scope| scope.permit == permit);
         let index = existing.map_or_else(|| self.new_scope(permit).ok_or_else(internal), Ok)?;
         let scope = self.list.get_mut(index).ok_or_else(internal)?;
-        scope.rules.add(policy(conditions).ok_or_else(internal)?).map_err(|_| internal())?;
+        let reduced = policy(conditions).ok_or_else(internal)?;
+        let clauses = ast::Policy::non_scope_constraints(reduced.as_ref()).cloned();
+        scope.bodies.push(RuleBody { index: position, id: reduced.id().clone(), clauses });
+        scope.rules.add(reduced).map_err(|_| internal())?;
         Ok(index)
     }
 
@@ -91,7 +118,7 @@ impl Scopes {
             cedar_policy::ActionConstraint::In(actions) => Some(actions),
         };
         self.by_actions.entry(actions).or_default().add(policy).ok()?;
-        self.list.push(Scope { permit, id, rules: PolicySet::new() });
+        self.list.push(Scope { permit, id, rules: PolicySet::new(), bodies: Vec::new() });
         Some(index)
     }
 
@@ -102,7 +129,7 @@ impl Scopes {
         let cache_key = [request.principal(), request.action(), request.resource()].map(Option::<&_>::cloned);
         let cached = matching().get(&cache_key).cloned();
         let scopes = cached.unwrap_or_else(|| {
-            let scopes = self.find(&mut matched, request, entities);
+            let scopes = Arc::new(self.find(&mut matched, request, entities));
             let mut matching = matching();
             if matching.len() >= CACHE_ENTRIES_MAX {
                 matching.clear();
@@ -113,9 +140,19 @@ impl Scopes {
             }
             scopes
         });
+        let evaluator = Evaluator::new(request.as_ref().clone(), entities.as_ref(), Extensions::all_available());
         for scope in scopes.iter().filter_map(|index| self.list.get(*index)) {
-            let rules = matched.evaluate(request, &scope.rules, entities);
-            matched.rules.extend(rules.iter().map(ToString::to_string));
+            for body in &scope.bodies {
+                let Some(holds) = body.holds(&evaluator) else {
+                    // Cedar's authorizer costs much more than its evaluator, and is needed only to describe failures.
+                    let ids = matched.evaluate(request, &scope.rules, entities);
+                    matched
+                        .rules
+                        .extend(scope.bodies.iter().filter(|body| ids.contains(&body.id)).map(|body| body.index));
+                    break;
+                };
+                matched.rules.extend(holds.then_some(body.index));
+            }
         }
         MatchResult { scopes, ..matched }
     }

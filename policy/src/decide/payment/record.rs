@@ -12,9 +12,10 @@
 use crate::amount::ten_thousandths;
 use crate::bundle::Bundle;
 use crate::bundle::rules::Band;
+use crate::context::Term;
 use crate::decide::value::{Quantity, ValueClass};
 use crate::decide::{Fields, decimal, text};
-use cedar_policy::{EntityUid, RestrictedExpression};
+use cedar_policy::EntityUid;
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use tally_domain::facts::{Amount, PaymentFacts};
@@ -82,22 +83,22 @@ impl<'a> TransferRecord<'a> {
         let Terms { debtor, debtor_currency, service, instrument, charges, urgent } = self.terms;
         let code = payment.currency.code();
         let decimals = payment.currency.decimals();
-        let account = |a: &Account| RestrictedExpression::new_entity_uid(bundle.vocabulary.account(a.as_str()));
+        let account = |a: &Account| Term::entity(bundle.vocabulary.account(a.as_str()));
         let banks = bundle.accounts.banks(bundle.edition(), self.creditor_in_file, self.bank);
         Ok(vec![
             ("debtor".into(), account(debtor)),
             ("debtor_currency".into(), text(debtor_currency)),
             ("creditor".into(), account(self.creditor)),
             ("bank".into(), text(self.bank.map_or("", Agent::as_str))),
-            ("banks".into(), RestrictedExpression::new_set(banks.iter().map(|name| text(name)))),
+            ("banks".into(), Term::set(banks.iter().map(|name| text(name)))),
             ("currency".into(), text(code)),
             ("amount".into(), decimal("amount", self.amount, code, decimals)?),
             ("total".into(), decimal("total", &payment.total, code, decimals)?),
-            ("count".into(), RestrictedExpression::new_long(i64::try_from(count).unwrap_or(i64::MAX))),
+            ("count".into(), Term::long(i64::try_from(count).unwrap_or(i64::MAX))),
             ("service".into(), text(service)),
             ("instrument".into(), text(instrument)),
             ("charges".into(), text(charges)),
-            ("urgent".into(), RestrictedExpression::new_bool(urgent)),
+            ("urgent".into(), Term::bool(urgent)),
         ])
     }
 }
