@@ -27,6 +27,7 @@ SAMPLING_HZ = 1999
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("folder", type=Path, help="the folder with the programs, such as target/tuning")
+    parser.add_argument("--generator", type=Path, help="the tally that loads the cluster; default: that of the folder")
     parser.add_argument("--row", action="append", choices=TITLES, help="measure only this row; can be repeated")
     parser.add_argument("--seconds", type=int, default=5, help="the length of a run; default: %(default)s")
     parser.add_argument("--record", type=Path, help="also write ROW.data to this folder, for `perf report -i`")
@@ -71,7 +72,7 @@ def run(arguments: argparse.Namespace) -> None:
     programs = arguments.folder.resolve()
     results: dict[str, Figures] = {}
     with ExitStack() as stack:
-        cluster = Contender(stack, programs, programs / "tally", distant=False)
+        cluster = Contender(stack, programs, (arguments.generator or programs / "tally").resolve(), distant=False)
         header("Counts for one operation", "operation", *COLUMNS)
         for name in arguments.row or TITLES:
             results[name] = measure(cluster, name, arguments)
