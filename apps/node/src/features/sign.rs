@@ -140,7 +140,8 @@ pub async fn sign_verified(
                 ctx.check_not_follower()?;
                 presign::wait_if_busy(ctx, &verified.intent().key).await;
                 loop {
-                    match lead::sign(&host, &verified, &origin).await {
+                    // Boxed, so that a signature in the HSM does not carry the state of a leader.
+                    match Box::pin(lead::sign(&host, &verified, &origin)).await {
                         Err(refusal) if host.skipped.disable_after(&refusal) => {}
                         outcome => break outcome,
                     }
