@@ -155,7 +155,8 @@ impl Sign {
         }
         let payload = eip1559_unsigned(&Eip1559 {
             chain_id: 1,
-            nonce: number,
+            // With a nonce of an earlier run, a limit would treat the transaction as a replacement, which costs more.
+            nonce: tally_cli_support::clock::now().0 * 1_000 + number,
             max_priority_fee_per_gas: 1_000_000_000,
             max_fee_per_gas: 20_000_000_000,
             gas_limit: 21_000,
