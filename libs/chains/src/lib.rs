@@ -22,6 +22,7 @@
 
 mod address;
 pub mod bitcoin;
+pub mod buffer;
 mod chain;
 mod error;
 mod evm;

@@ -188,7 +188,7 @@ impl Reader {
             block.skip_informational(&["BtchBookg", "UltmtDbtr"])?;
             let RunningTotals { count, sum, .. } = self.running;
             let elements = block.one_or_more("CdtTrfTxInf")?;
-            let mut transfers = Vec::with_capacity(elements.len().min(TRANSFERS_MAX));
+            let mut transfers = crate::buffer::with_room(elements.len().min(TRANSFERS_MAX));
             for element in elements {
                 transfers.push(self.transfer(element, &terms)?);
             }

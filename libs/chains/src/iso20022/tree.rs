@@ -3,6 +3,7 @@
 
 use super::fault::{BadPayment, Fault};
 use super::xml::SPACE;
+use crate::buffer;
 use std::ops::Range;
 
 /// All elements of a document, in the order of their start tags.
@@ -39,10 +40,10 @@ pub(super) struct Element<'a> {
 }
 
 impl Tree {
-    /// Reserves room for this many elements. A large reservation comes straight from the operating system and returns
-    /// to it, and its unused part takes no memory.
-    pub(super) fn with_capacity(elements: usize) -> Self {
-        Self { entries: Vec::with_capacity(elements), ..Self::default() }
+    /// Reserves room for this many elements, and for this many bytes of names and texts.
+    pub(super) fn with_capacity(elements: usize, bytes: usize) -> Self {
+        let strings = String::with_capacity(buffer::capacity_for::<u8>(bytes));
+        Self { entries: buffer::with_room(elements), strings, attributes: Vec::new() }
     }
 
     /// Adds an element, and returns its index for [`Tree::close`].

@@ -76,7 +76,7 @@ pub(super) fn read<T>(
         return Err(Fault::Control { character: HiddenChar(character) }.at(1 + newlines(text.as_bytes().get(..offset))));
     }
     let mut reader = Reader::from_str(&text);
-    let tree = Tree::with_capacity(ELEMENTS_MAX.min(text.len() / "<a/>".len()));
+    let tree = Tree::with_capacity(ELEMENTS_MAX.min(text.len() / "<a/>".len()), text.len());
     let mut builder = TreeBuilder { tree, ..TreeBuilder::default() };
     let mut line = 1;
     let mut previous_offset = 0;

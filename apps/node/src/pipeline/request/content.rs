@@ -13,6 +13,7 @@ use crate::telemetry::causes::tampered;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use std::sync::Arc;
 use tally_audit::event::{CONTENT_CHUNK_BYTES, Event, EventBody, IntentSender};
+use tally_chains::buffer;
 use tally_domain::detached::{ContentId, ContentRef};
 use tally_domain::dsse::Envelope;
 use tally_domain::transaction::TransactionContent;
@@ -152,7 +153,7 @@ fn read(ctx: &Pipeline, content_ref: ContentRef, id: ContentId) -> Result<Vec<u8
 /// Up to `count` pieces of a content from the log, joined.
 fn read_chunks(ctx: &Pipeline, id: ContentId, first: u32, count: usize) -> Result<Vec<u8>, Refusal> {
     let first_entry = ctx.store.content_entry(&id)?.ok_or(Reason::ContentMissing)?;
-    let mut bytes = Vec::with_capacity(count * CONTENT_CHUNK_BYTES);
+    let mut bytes = buffer::with_room(count * CONTENT_CHUNK_BYTES);
     // Reading all entries at once would hold a second copy of the content.
     for done in (0..count).step_by(FETCH_CHUNKS) {
         let page = FETCH_CHUNKS.min(count - done).try_into().map_err(|_| Reason::Bug)?;
@@ -194,7 +195,7 @@ async fn fetch(ctx: &Arc<Pipeline>, peer: NodeName, content_ref: ContentRef, id:
             let request = v1::FetchContentRequest { id: id.0.0.to_vec(), first_piece };
             ctx.peers.call(&peer, |mut p| async move { p.fetch_content(request).await })
         });
-        let mut content = Vec::with_capacity(content_ref.size());
+        let mut content = buffer::with_room(content_ref.size());
         let append = |response: v1::FetchContentResponse| content.extend_from_slice(&response.pieces);
         let fetched = responses.buffered(CONCURRENT_FETCHES).map_ok(append).try_collect::<()>().await;
         // The client cannot fix this, so report this node as temporarily unavailable.

@@ -5,6 +5,7 @@ use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tally_chains::buffer;
 use tally_domain::detached::{CONTENT_MAX_BYTES, ContentId, ContentRef, UPLOAD_CHUNK_BYTES};
 use tally_domain::{ClientId, NodeName, Reason, Refusal};
 use tokio::sync::{OwnedMutexGuard, Semaphore};
@@ -98,7 +99,9 @@ impl Contents {
         let mut uploads = self.uploads();
         let upload = uploads.get_mut(&id).filter(|upload| upload.bytes.len() == upload.size)?;
         upload.used = true;
-        Some(upload.bytes.clone())
+        let mut copy = buffer::with_room(upload.size);
+        copy.extend_from_slice(&upload.bytes);
+        Some(copy)
     }
 
     /// Drops an upload from memory.
@@ -136,7 +139,7 @@ fn allocate(uploads: &mut HashMap<ContentId, Upload>, client: &ClientId, size: u
     }
     let detail = "too much uploaded content is still unused; send the requests that refer to it, or wait a minute";
     fits(uploads)
-        .then(|| Vec::with_capacity(size))
+        .then(|| buffer::with_room(size))
         .ok_or_else(|| Refusal::new(Reason::Overloaded).with("detail", detail))
 }
 
