@@ -1,7 +1,7 @@
 //! A tombstone expires only together with a rise of the expiry mark, which then refuses its intent whatever the clock
 //! says (`docs/adr/0060-expiring-tombstones.md`).
 
-use super::{Edit, Edits, RequestRef, Tables, require};
+use super::{Edit, Edits, Read, RequestRef, Tables, require};
 use crate::store::{Conflict, EXPIRE_TOMBSTONES_MAX, ExpiryRow, ReserveId};
 use tally_domain::time::{TOMBSTONE_EXPIRY_MIN_MS, UnixMillis};
 
@@ -22,9 +22,15 @@ pub enum ExpiryEdit<'a> {
 
 /// Allows `edit`, which binds an ID to an intent that the store has no record of, unless it may have had one.
 pub fn admit<'a>(tables: &dyn Tables, id: &'a ReserveId, edit: Edit<'a>) -> Edits<'a> {
+    check_after_mark(tables, id)?;
     let Some(not_before) = id.expirable_since else { return Ok(vec![edit]) };
-    require(tables.expiry_mark()? < Some(not_before), Conflict::Forgotten)?;
     Ok(vec![edit, Edit::Expiry(ExpiryEdit::PutRequestTime((&id.tenant, &id.request), not_before))])
+}
+
+/// Refuses an intent whose tombstone may have expired.
+pub fn check_after_mark(tables: &dyn Tables, id: &ReserveId) -> Read<()> {
+    let Some(not_before) = id.expirable_since else { return Ok(()) };
+    Ok(require(tables.expiry_mark()? < Some(not_before), Conflict::Forgotten)?)
 }
 
 pub fn expire(tables: &dyn Tables, now: UnixMillis, period_ms: u64) -> Edits<'static> {

@@ -11,6 +11,10 @@ pub fn reserve<'a>(tables: &dyn Tables, id: &'a ReserveId) -> Edits<'a> {
     let request = (&id.tenant, &id.request);
     let Some(stored) = tables.request(request)? else { return expiry::admit(tables, id, Edit::Store) };
     if stored.reserved_id.intent_digest == id.intent_digest {
+        // A cancellation or a former holder names only a digest, which may be that of a forgotten call of another kind.
+        if stored.reserved_id.action != id.action {
+            expiry::check_after_mark(tables, id)?;
+        }
         return set_refusal(tables, request, &stored.state, None, id.at);
     }
     require(stored.is_reusable_by(&id.client), Conflict::RequestDigest)?;

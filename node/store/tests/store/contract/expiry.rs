@@ -77,6 +77,21 @@ fn the_mark_spares_other_kinds_and_known_intents() {
     }
 }
 
+/// A former holder's report binds an ID as a signature, and a cancellation as any kind that can be cancelled.
+#[test]
+fn an_id_that_was_bound_without_its_intent_does_not_exempt_a_replay() {
+    for engine in engines() {
+        let s = engine.store();
+        commit(s, [1, 2].into_iter().flat_map(|n| call(wrap(n, day(1)))).collect()).unwrap();
+        apply_retention(s, day(1));
+        assert_commits(s, expire(day(3), 2));
+        for (n, action) in [(1, Action::Sign), (2, Action::Reveal)] {
+            assert_commits(s, Write::ReserveId(ReserveId { action, expirable_since: None, ..wrap(n, day(1)) }));
+            assert_conflicts(s, Write::ReserveId(wrap(n, day(1))), Conflict::Forgotten);
+        }
+    }
+}
+
 #[test]
 fn calls_without_a_result_expire_too_unless_they_are_dated_in_the_future() {
     for engine in engines() {
