@@ -37,6 +37,12 @@ impl Point {
         (times_order.is_identity() && !point.is_identity()).then_some(Self { point, bytes })
     }
 
+    /// Like [`Self::read`], with an eighth of the point as proof. Eight times any point of the curve has no torsion.
+    fn read_proven(bytes: &[u8; 32], eighth: &[u8; 32]) -> Option<Self> {
+        let point = CompressedEdwardsY(*eighth).decompress()?.mul_by_cofactor();
+        Self::publish(point).filter(|proven| proven.bytes == *bytes)
+    }
+
     /// Encodes a point of the prime-order group that everyone may know. Refuses the identity.
     fn publish(point: EdwardsPoint) -> Option<Self> {
         let bytes = point.compress().0.map(declassify);
@@ -58,14 +64,29 @@ pub(crate) struct Commitment {
 }
 
 impl Commitment {
-    /// Reads the two points that `party` has sent.
+    /// Reads the two points that `party` has sent, which an [`OrderProof`] may follow.
     pub(crate) fn read(party: PartyIndex, bytes: &[u8]) -> Option<Self> {
-        let (hiding, binding) = bytes.split_at_checked(32)?;
-        Some(Self { party, hiding: Point::read(hiding)?, binding: Point::read(binding)? })
+        let [hiding, binding] = match bytes.as_chunks() {
+            ([hiding, binding], []) => [Point::read(hiding), Point::read(binding)],
+            ([hiding, binding, hiding_eighth, binding_eighth], []) => {
+                [Point::read_proven(hiding, hiding_eighth), Point::read_proven(binding, binding_eighth)]
+            }
+            _ => return None,
+        };
+        Some(Self { party, hiding: hiding?, binding: binding? })
     }
 
     pub(crate) fn to_bytes(self) -> [[u8; 32]; 2] {
         [self.hiding.bytes, self.binding.bytes]
+    }
+}
+
+/// An eighth of each point of a commitment. It reveals nothing, because anyone could compute it from the commitment.
+pub(crate) struct OrderProof([EdwardsPoint; 2]);
+
+impl OrderProof {
+    pub(crate) fn to_bytes(&self) -> [[u8; 32]; 2] {
+        self.0.map(|eighth| eighth.compress().0.map(declassify))
     }
 }
 
@@ -89,16 +110,18 @@ impl Nonces {
         me: PartyIndex,
         share: &Scalar,
         rng: &mut R,
-    ) -> Option<(Self, Commitment)> {
+    ) -> Option<(Self, Commitment, OrderProof)> {
+        static EIGHTH: LazyLock<Scalar> = LazyLock::new(|| Scalar::from(8_u8).invert());
         let mut scalars = Box::new(Zeroizing::new([Scalar::ZERO; 2]));
         for scalar in scalars.iter_mut() {
             let mut random = Zeroizing::new([0; 32]);
             rng.fill_bytes(random.as_mut_slice());
             *scalar = hash_to_scalar(&[CONTEXT, b"nonce", random.as_slice(), share.as_bytes()]);
         }
-        let [hiding, binding] = scalars.each_ref().map(|scalar| Point::publish(EdwardsPoint::mul_base(scalar)));
+        let eighths = scalars.each_ref().map(|scalar| EdwardsPoint::mul_base(&Zeroizing::new(scalar * *EIGHTH)));
+        let [hiding, binding] = eighths.map(|eighth| Point::publish(eighth.mul_by_cofactor()));
         let commitment = Commitment { party: me, hiding: hiding?, binding: binding? };
-        Some((Self { scalars, me, committed: commitment.to_bytes() }, commitment))
+        Some((Self { scalars, me, committed: commitment.to_bytes() }, commitment, OrderProof(eighths)))
     }
 
     /// Signs under a child of the key that `share` belongs to. `list` has the commitments of distinct signers, in the
@@ -153,6 +176,38 @@ fn hash_to_scalar(parts: &[&[u8]]) -> Scalar {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use curve25519_dalek_4::constants::EIGHT_TORSION;
+
+    #[test]
+    fn a_proof_admits_exactly_the_points_that_the_multiplication_admits() {
+        for multiple in 0..4_u8 {
+            let eighth = EdwardsPoint::mul_base(&Scalar::from(multiple));
+            for (index, torsion) in EIGHT_TORSION.iter().enumerate() {
+                let bytes = (eighth.mul_by_cofactor() + torsion).compress().0;
+                let expected = Point::read(&bytes).map(|read| read.point);
+                assert_eq!(expected.is_some(), multiple != 0 && index == 0);
+                for proof in EIGHT_TORSION.map(|torsion| (eighth + torsion).compress().0) {
+                    assert_eq!(Point::read_proven(&bytes, &proof).map(|read| read.point), expected);
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_commitment_with_a_damaged_proof_is_refused() {
+        let me = PartyIndex::new(1).unwrap();
+        let (_, own, proof) = Nonces::commit(me, &Scalar::ONE, &mut rand::rng()).unwrap();
+        let bytes = [own.to_bytes(), proof.to_bytes()].concat().concat();
+        for length in 0..=bytes.len() {
+            let read = Commitment::read(me, &bytes[..length]).map(Commitment::to_bytes);
+            assert_eq!(read, [64, 128].contains(&length).then_some(own.to_bytes()));
+        }
+        for bit in 0..8 * bytes.len() {
+            let mut damaged = bytes.clone();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            assert!(Commitment::read(me, &damaged).is_none(), "bit {bit}");
+        }
+    }
 
     /// The other tests have no key with the highest index, because generating one takes seconds.
     #[test]

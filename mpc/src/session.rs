@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use tally_domain::digest::TaggedHash;
 use tally_domain::{
-    Attempt, ClusterId, DerivationPath, Digest, EcdsaEngine, Epoch, KeyName, NodeName, PartyIndex, RequestId, Scheme,
-    Tenant, Threshold,
+    Attempt, ClusterId, DerivationPath, Digest, EcdsaEngine, Edition, Epoch, KeyName, NodeName, PartyIndex, RequestId,
+    Scheme, Tenant, Threshold,
 };
 
 /// Version of the threshold protocols, hashed into every session id. Nodes of different versions never share a session.
@@ -102,7 +102,7 @@ impl SessionContext {
         if engine == Some(EcdsaEngine::Native) {
             hash = hash.field(EcdsaEngine::Native.as_str().as_bytes());
         }
-        SessionId { digest: hash.finish(), protocol: self.protocol, engine }
+        SessionId { digest: hash.finish(), protocol: self.protocol, engine, sends_order_proofs: false }
     }
 }
 
@@ -112,12 +112,24 @@ pub struct SessionId {
     digest: Digest,
     protocol: Protocol,
     engine: Option<EcdsaEngine>,
+    sends_order_proofs: bool,
 }
 
 impl SessionId {
     /// The underlying hash, as carried in votes.
     pub fn digest(&self) -> Digest {
         self.digest
+    }
+
+    /// From edition 4, an Ed25519 signer proves the order of its commitments, which saves each peer two multiplications.
+    /// A receiver accepts both forms, so the parties need not agree on the edition, and the hash does not cover it.
+    #[must_use]
+    pub fn under(self, edition: Edition) -> Self {
+        Self { sends_order_proofs: edition >= Edition::Four, ..self }
+    }
+
+    pub(crate) fn sends_order_proofs(&self) -> bool {
+        self.sends_order_proofs
     }
 
     pub(crate) fn protocol(&self) -> Protocol {

@@ -53,8 +53,8 @@ impl ProtocolKind {
             Self::Pairing => 16 * 1024,
             // 16 coefficient commitments, and a few scalars and hashes.
             Self::KeygenFrost | Self::ReshareFrost | Self::KeygenEcdsa | Self::ReshareEcdsa => 1024,
-            // Two points.
-            Self::OfflineFrost => 128,
+            // Two points, and two that prove their order.
+            Self::OfflineFrost => 256,
         }
     }
 

@@ -146,7 +146,8 @@ async fn prepare<H: Host>(
     (members, signers): (Members, SignerSet),
     params: &PresignParams,
 ) -> Result<(H::Inbox, PresignInputs), Refusal> {
-    if !(1..=session_max(record.scheme, host.bundle().edition())).contains(&params.count) {
+    let edition = host.bundle().edition();
+    if !(1..=session_max(record.scheme, edition)).contains(&params.count) {
         return Err(Refusal::new(Reason::ParameterRange).with("field", "count"));
     }
     let engine = host.bundle().ecdsa_engine();
@@ -159,5 +160,8 @@ async fn prepare<H: Host>(
     let boot = host.boot().clone();
     let pairings = host.pairings();
     let count = params.count;
-    Ok((inbox, PresignInputs { record, share, engine, pairings, boot, members, signers, leader, count, refill }))
+    Ok((
+        inbox,
+        PresignInputs { record, share, engine, edition, pairings, boot, members, signers, leader, count, refill },
+    ))
 }

@@ -18,7 +18,7 @@ pub const PRESIGNATURES_MAX: usize = tally_domain::signatures::SWEEP_SIGNATURES_
 /// Number of ECDSA presignatures per group. In round 2, each takes up to 55 KB of [`MESSAGE_MAX_BYTES`].
 const ECDSA_GROUP: usize = 4;
 
-/// Number of FROST presignatures per group. Each takes only 100 bytes, but a group is computed without a pause.
+/// Number of FROST presignatures per group. Each takes under 200 bytes, but a group is computed without a pause.
 pub const FROST_GROUP: usize = 256;
 
 /// One signer's state machine for generating `count` presignatures with exactly the signer set S.

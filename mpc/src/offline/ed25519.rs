@@ -24,9 +24,15 @@ pub(crate) fn start<R: CryptoRng + ?Sized>(
     rng: &mut R,
 ) -> Result<(Commitments, Messages), Fault> {
     let share = Zeroizing::new(package.signing_share().to_scalar());
-    let (nonces, own) =
+    let (nonces, own, proof) =
         Nonces::commit(ctx.me, &share, rng).ok_or(Fault::Mismatch { round: 1, what: Disagreement::Input })?;
-    let messages = Messages::per_receiver(ctx.peers.iter().copied(), |_| Ok(own.to_bytes()))?;
+    let peers = ctx.peers.iter().copied();
+    let messages = if ctx.session.sends_order_proofs() {
+        let body = [own.to_bytes(), proof.to_bytes()];
+        Messages::per_receiver(peers, |_| Ok(body))?
+    } else {
+        Messages::per_receiver(peers, |_| Ok(own.to_bytes()))?
+    };
     // The exact capacity, because pools hold thousands of these.
     let mut list = Vec::with_capacity(1 + ctx.peers.len());
     list.push(own);

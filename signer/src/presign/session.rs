@@ -17,7 +17,7 @@ use std::sync::Arc;
 use tally_domain::digest::TaggedHash;
 use tally_domain::key::KeyRecord;
 use tally_domain::{
-    Attempt, DerivationPath, Digest, EcdsaEngine, NodeName, PartyIndex, RequestId, SignerSet, UnixMillis,
+    Attempt, DerivationPath, Digest, EcdsaEngine, Edition, NodeName, PartyIndex, RequestId, SignerSet, UnixMillis,
 };
 use tally_mpc::{
     BatchOffline, Handshake, KeyShare, Pairings, Presigned, Progress, Protocol, Seed, SessionContext, SessionId, batch,
@@ -31,6 +31,8 @@ pub struct PresignInputs {
     pub share: Arc<KeyShare>,
     /// The ECDSA engine of this node's active bundle.
     pub engine: EcdsaEngine,
+    /// The edition of that bundle.
+    pub edition: Edition,
     /// This node's pairings, for the native engine.
     pub pairings: Arc<Pairings>,
     /// This node's identity for the current start.
@@ -52,6 +54,7 @@ pub struct PresignSession {
     record: Arc<KeyRecord>,
     share: Arc<KeyShare>,
     engine: EcdsaEngine,
+    edition: Edition,
     /// With the native ECDSA engine, until the protocol begins.
     handshake: Option<Handshake>,
     boot: Arc<BootIdentity>,
@@ -88,7 +91,8 @@ impl PresignSession {
     /// Starts the session and generates one random [`Seed`] per presignature. The leader sends its seed commitments
     /// first, which tells the others that every member is ready to receive messages.
     pub fn start<R: CryptoRng>(inputs: PresignInputs, now: UnixMillis, rng: &mut R) -> (Self, Actions) {
-        let PresignInputs { record, share, engine, pairings, boot, members, signers, leader, count, refill } = inputs;
+        let PresignInputs { record, share, engine, edition, pairings, boot, members, signers, leader, count, refill } =
+            inputs;
         let seeds: Vec<_> = (0..count).map(|_| Seed::random(rng)).collect();
         let handshake = pairing::handshake(&pairings, (&record, engine), &members, now, rng);
         let own_commitments = seeds.iter().map(|seed| seed.commitment(members.me())).collect();
@@ -100,6 +104,7 @@ impl PresignSession {
             record,
             share,
             engine,
+            edition,
             handshake,
             boot,
             members,
@@ -248,7 +253,7 @@ impl PresignSession {
         let hash = |list: &[Digest]| list.iter().fold(TaggedHash::new("tally/v1/seeds"), |h, one| h.field(&one.0));
         let nonces = self.commitments.iter().map(|(party, list)| (*party, hash(list).finish().0)).collect();
         let echo = wire::echo(&nonces);
-        let session = self.id(nonces);
+        let session = self.id(nonces).under(self.edition);
         let handshake = self.handshake.take();
         let started = BatchOffline::start(&self.share, &self.signers, session, self.count, handshake, rng);
         let (machine, out) = started.map_err(SessionError::Fault)?;

@@ -99,7 +99,7 @@ impl SignSession {
             return Ok(Vec::new());
         }
         let echo = wire::echo(&hellos.nonces);
-        let session = context(&self.start, hellos.nonces.clone()).id();
+        let session = context(&self.start, hellos.nonces.clone()).id().under(self.start.bundle.edition());
         match std::mem::replace(&mut hellos.source, Source::Session { handshake: None }) {
             Source::Pool { presigned, nonce_openings } => {
                 // Members need not compare the hellos that they received, because only one seed and one nonce point

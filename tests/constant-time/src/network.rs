@@ -67,5 +67,5 @@ pub fn session(protocol: Protocol, record: &KeyRecord, number: u8) -> SessionId 
         bundle: Digest([0; 32]),
         nonces: BTreeMap::new(),
     };
-    context.id()
+    context.id().under(tally_domain::Edition::Four)
 }

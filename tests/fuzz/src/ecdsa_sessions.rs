@@ -64,8 +64,19 @@ fn presign(link: &mut Link<'_>) -> Result<[Presigned; 2], Verdict> {
         let SignInputs { share, pairings, boot, members, signers, leader, .. } = inputs(side, link);
         let refill = pools[side].clone().begin_refill(scope.clone(), record.scheme).unwrap();
         let record = record.clone();
-        let inputs =
-            PresignInputs { record, share, engine, pairings, boot, members, signers, leader, count: 1, refill };
+        let inputs = PresignInputs {
+            record,
+            share,
+            engine,
+            edition: tally_domain::Edition::Four,
+            pairings,
+            boot,
+            members,
+            signers,
+            leader,
+            count: 1,
+            refill,
+        };
         let mut rng = StdRng::seed_from_u64(10 + side as u64);
         let (session, actions) = PresignSession::start(inputs, START_OF_TIME, &mut rng);
         (Session::Presign(Box::new(session), rng), handshakes(actions))
