@@ -90,6 +90,17 @@ fn a_signature_may_take_the_id_of_a_call_under_a_limit() {
 }
 
 #[test]
+fn the_permit_of_a_wrap_does_not_let_a_vote_for_a_signature_expire() {
+    let w = World::new();
+    let decoy = wrap_on(&w, 0);
+    let [mut first, second] = [0, 9].map(|day| certified(&w, &on(day, w.intent(1, HOT))));
+    first.retain(|entry| !matches!(entry, EventBody::Decided { .. }));
+    let days = vec![(0, vec![w.received(&decoy), w.permitted(&decoy)]), (0, first), (9, second)];
+    let found = problems(&w, Edition::Four, days);
+    assert!(found.iter().any(|problem| matches!(problem, Problem::TwoDigests { .. })), "{found:?}");
+}
+
+#[test]
 fn random_uses_of_one_id_pass_exactly_if_each_follows_a_call_that_can_have_expired() {
     let w = World::new();
     let plain = |action| Intent { action, ..w.intent(1, "cards") };

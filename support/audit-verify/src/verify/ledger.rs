@@ -21,7 +21,7 @@ use super::prepare::OpenedSignatures;
 use super::reservations;
 use super::signature::{self, KeyKind};
 use super::state::{Blob, Field, List, Table, Tag, codec, encode};
-use super::walk::{Tenure, Walk};
+use super::walk::Walk;
 use tally_audit::event::LoggedSignature;
 use tally_domain::digest::TaggedHash;
 use tally_domain::key::KeyRecord;
@@ -93,11 +93,14 @@ fn is_new_record(cx: &Context<'_>, digest: Digest) -> bool {
 impl Walk<'_> {
     pub(super) fn claim(&mut self, subject: Subject, value: Digest) {
         let position = self.next_position();
-        // Calls whose tombstones can expire make no other claims about their request.
-        let tenure = match &subject {
-            Subject::Vote { request, .. } | Subject::Digest { request } => self.tenure(request),
-            _ => Tenure::default(),
-        };
+        claims::add(&self.cx, subject, Blob(value.0.into()), position, None);
+    }
+
+    /// Makes a claim that holds while the ballot's intent has its ID. Calls whose tombstones can expire make no others
+    /// about their request.
+    fn claim_for_tenure(&mut self, ballot: &Ballot, subject: Subject, value: Digest) {
+        let position = self.next_position();
+        let tenure = self.tenure(&ballot.request, ballot.body.intent_digest);
         claims::insert(
             &self.cx,
             subject,
@@ -125,7 +128,7 @@ impl Walk<'_> {
             omissions::record(&self.cx, request, attempt, voter, Participation::Vote);
         }
         if ballot.body.signers.contains(name) {
-            self.claim(Subject::Vote { request: request.clone(), attempt, voter }, ballot.digest);
+            self.claim_for_tenure(ballot, Subject::Vote { request: request.clone(), attempt, voter }, ballot.digest);
         }
     }
 
@@ -134,7 +137,7 @@ impl Walk<'_> {
         let Ballot { request, digest, body } = ballot;
         let content = certified_content(Some(body.digest), body.intent_digest);
         CERTIFIED.set(&self.cx.db, request, &content, &());
-        self.claim(Subject::Digest { request: request.clone() }, content);
+        self.claim_for_tenure(ballot, Subject::Digest { request: request.clone() }, content);
         let position = self.next_position();
         let nonce = body.nonce_binding;
         claims::add(&self.cx, Subject::Nonce { nonce }, Blob(digest.0.into()), position, Some(request.1));

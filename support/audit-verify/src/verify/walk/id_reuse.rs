@@ -53,9 +53,11 @@ impl Walk<'_> {
         });
     }
 
-    /// The tenure of the intent that has the request's ID at this point of the log.
-    pub(in crate::verify) fn tenure(&self, request: &RequestKey) -> Tenure {
-        self.request(request).tenure
+    /// The tenure of an intent. It is endless unless the intent has the ID at this point of the log, or else the permit
+    /// of a wrap call could make a vote for a signature expire.
+    pub(in crate::verify) fn tenure(&self, request: &RequestKey, intent: Digest) -> Tenure {
+        let state = self.request(request);
+        if state.intent == Some(intent) { state.tenure } else { Tenure::default() }
     }
 
     /// If the active bundle was not supplied, the node is trusted on its edition.
