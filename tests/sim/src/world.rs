@@ -339,10 +339,12 @@ impl World {
     }
 }
 
-/// Writes `bundle.toml`, with the edition that the engine needs, and loads the files.
+/// Writes `bundle.toml`, with the edition that the engine needs, and loads the files. Edition 4 stays.
 fn load_bundle(files: &mut BTreeMap<String, Vec<u8>>, version: u64, engine: EcdsaEngine) -> Arc<Bundle> {
+    let has_four = files.get("bundle.toml").is_some_and(|file| String::from_utf8_lossy(file).contains("edition = 4"));
     let settings = match engine {
         EcdsaEngine::Legacy => "edition = 2",
+        EcdsaEngine::Native if has_four => "edition = 4\necdsa_engine = \"native\"",
         EcdsaEngine::Native => "edition = 3\necdsa_engine = \"native\"",
     };
     files.insert("bundle.toml".into(), format!("version = {version}\n{settings}\n").into());
