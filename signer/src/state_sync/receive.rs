@@ -13,9 +13,7 @@ use tally_domain::inherited::{InheritedRequest, RejectionOrCancellation};
 use tally_domain::key::end::RetirementCertificate;
 use tally_domain::reservation::{Claimant, INTERVALS_MAX, ISSUED_AT_TOLERANCE_MS, VotedReservation};
 use tally_domain::time::{CLOCK_TOLERANCE_MS, TOMBSTONE_EXPIRY_MIN_MS, format_duration};
-use tally_domain::{
-    Approval, BucketId, Digest, Edition, Interval, KeyName, LimitId, Reason, Refusal, RequestId, UnixMillis,
-};
+use tally_domain::{Approval, BucketId, Digest, Interval, KeyName, LimitId, Reason, Refusal, RequestId, UnixMillis};
 use tally_policy::Bundle;
 use tally_ports::store::{ArchiveWrite, NamedBucket, StateSyncWrite, SyncSourceRow, SyncedKeyName, Write};
 
@@ -64,20 +62,12 @@ pub(super) fn decode_page(
         return Err(Refusal::new(Reason::ClockSkew).with("node", progress.sync_source.as_str()).with("detail", detail));
     }
     let latest_allowed = now.max(UnixMillis(page.time_ms)).plus(AHEAD_MAX_MS);
-    let mark = page.expiry_mark_ms.map(|ms| inherit_expiry_mark(UnixMillis(ms), bundle, now)).transpose()?;
+    // Capped by this node's own clock, so that a false mark refuses no intent that is still valid.
+    let mark = page.expiry_mark_ms.map(|ms| UnixMillis(ms).min(now.minus(TOMBSTONE_EXPIRY_MIN_MS)));
     let controls = controls(&page).ok_or_else(violation)?;
     let mut writes = writes(page, progress, bundle, latest_allowed).ok_or_else(violation)?;
-    writes.extend(mark);
+    writes.extend(mark.map(ArchiveWrite::InheritExpiryMark).map(Write::Archive));
     Ok((controls, writes))
-}
-
-/// Caps a source's mark by this node's own clock, so that a false one refuses no intent that is still valid.
-fn inherit_expiry_mark(mark: UnixMillis, bundle: &Bundle, now: UnixMillis) -> Result<Write, Refusal> {
-    // Either this node's bundle is behind, or the source lies. A peer of 0.3.0 could not read the mark from this node.
-    if bundle.edition() < Edition::Four {
-        return Err(Reason::BundleMismatch.into());
-    }
-    Ok(Write::Archive(ArchiveWrite::InheritExpiryMark(mark.min(now.minus(TOMBSTONE_EXPIRY_MIN_MS)))))
 }
 
 fn controls(page: &Page) -> Option<Vec<KeyControl>> {

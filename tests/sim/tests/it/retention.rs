@@ -183,17 +183,14 @@ fn a_new_machine_takes_the_highest_expiry_mark_and_sends_it_after_its_last_tombs
 }
 
 #[test]
-fn a_false_expiry_mark_is_capped_and_is_not_taken_before_edition_four() {
-    let genesis = edition_four();
-    let start = Cluster::new(&genesis, 0, Faults::NONE).now();
-    let cluster = synced_with_marks(&genesis, [u64::MAX, 5]);
-    let mark = cluster.journal(&n(3)).archive_marks().expiry_mark.unwrap();
-    assert!((start..=cluster.now()).contains(&mark.plus(TOMBSTONE_EXPIRY_MIN_MS)));
-    assert!(!cluster.journal(&n(3)).is_syncing());
-
-    let cluster = synced_with_marks(&TWO_OF_THREE, [5, 5]);
-    assert!(cluster.journal(&n(3)).is_syncing());
-    assert_eq!(cluster.journal(&n(3)).archive_marks().expiry_mark, None);
+fn a_false_expiry_mark_is_capped_under_any_edition() {
+    for genesis in [&edition_four(), &*TWO_OF_THREE] {
+        let start = Cluster::new(genesis, 0, Faults::NONE).now();
+        let cluster = synced_with_marks(genesis, [u64::MAX, 5]);
+        let mark = cluster.journal(&n(3)).archive_marks().expiry_mark.unwrap();
+        assert!((start..=cluster.now()).contains(&mark.plus(TOMBSTONE_EXPIRY_MIN_MS)));
+        assert!(!cluster.journal(&n(3)).is_syncing());
+    }
 }
 
 #[test]
