@@ -216,7 +216,7 @@ impl Link {
 
     /// The main loop of the thread that reads.
     fn read(&self, socket: UnixStream) {
-        let mut socket = Incoming::new(PolledSocket::new(socket, || None));
+        let mut socket = Incoming::new(PolledSocket(socket));
         loop {
             match wire::read(&mut socket) {
                 Ok(Some((id, body))) => {

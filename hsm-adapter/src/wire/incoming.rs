@@ -1,11 +1,10 @@
 //! Buffered reading of frames, so that one system call fetches all frames that have arrived.
 
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::retry_on_intr;
 use std::io::Read;
 use std::ops::Range;
 use std::os::unix::net::UnixStream;
-use std::time::Duration;
 use zeroize::{Zeroize, Zeroizing};
 
 /// The size of the buffer: room for about a hundred ordinary frames. Larger reads bypass it.
@@ -41,26 +40,12 @@ impl<R: Read> Read for Incoming<R> {
 
 /// A socket that waits for data in `poll`. Linux would also wake a thread that waits in `read` whenever the other side
 /// has read something.
-pub struct PolledSocket<F> {
-    socket: UnixStream,
-    before_wait: F,
-}
+pub struct PolledSocket(pub UnixStream);
 
-impl<F: FnMut() -> Option<Duration>> PolledSocket<F> {
-    /// `before_wait` runs before each wait. If it returns a time, it runs again after that time without data.
-    pub fn new(socket: UnixStream, before_wait: F) -> Self {
-        Self { socket, before_wait }
-    }
-}
-
-impl<F: FnMut() -> Option<Duration>> Read for PolledSocket<F> {
+impl Read for PolledSocket {
     fn read(&mut self, out: &mut [u8]) -> std::io::Result<usize> {
-        loop {
-            let timeout = (self.before_wait)().map(Timespec::try_from).transpose().map_err(std::io::Error::other)?;
-            if retry_on_intr(|| poll(&mut [PollFd::new(&self.socket, PollFlags::IN)], timeout.as_ref()))? > 0 {
-                return self.socket.read(out);
-            }
-        }
+        retry_on_intr(|| poll(&mut [PollFd::new(&self.0, PollFlags::IN)], None))?;
+        self.0.read(out)
     }
 }
 

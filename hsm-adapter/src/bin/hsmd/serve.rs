@@ -5,17 +5,17 @@
 //! copied from the primary to the standby. A key's backup is wrapped under a single-use AES key, the carrier key. The
 //! carrier key is in turn encrypted to the RSA recovery key.
 
-mod responses;
 mod tasks;
 
-use responses::{Reply, ResponseWriter};
+use serde::Serialize;
 use std::io::Read;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::ExactHsmScheme;
 use tally_hsm_adapter::internals::wire::{
-    self, Bytes, Hello, HsmSettings, Incoming, Liveness, Malformed, PolledSocket, ProcessTask, Request,
+    self, Bytes, Frame, Hello, HsmSettings, Incoming, Liveness, Malformed, Outgoing, PolledSocket, ProcessTask,
+    Request, Response, WireError, WireResult,
 };
 use tally_hsm_adapter::internals::{LocalPartner, OpDeadline, PAIRING, PAIRING_TIMEOUT, Partner as _, config_error};
 use tally_hsm_adapter::{Config, Pkcs11Hsm, provision};
@@ -33,8 +33,8 @@ use tasks::Tasks;
 /// # Errors
 /// If the other end violates the protocol, or the socket cannot be read.
 pub fn serve(socket: UnixStream, start_log: impl FnOnce(&str, bool) -> Result<(), String>) -> std::io::Result<()> {
-    let out = ResponseWriter::start(socket.try_clone()?)?;
-    let mut incoming = Incoming::new(PolledSocket::new(socket, || out.send_held()));
+    let mut incoming = Incoming::new(PolledSocket(socket.try_clone()?));
+    let out = Arc::new(ResponseWriter::start(socket)?);
     let Some((id, frame)) = wire::read(&mut incoming)? else { return Ok(()) };
     let hello: Hello = wire::body(&frame).map_err(malformed)?;
     if let Err(reason) = start_log(&hello.log_level, hello.log_json) {
@@ -49,7 +49,6 @@ pub fn serve(socket: UnixStream, start_log: impl FnOnce(&str, bool) -> Result<()
                 out.send(id, &Ok(hsm.identity()));
                 let result = serve_requests(&mut incoming, &hsm, &out);
                 hsm.shutdown();
-                out.send_held();
                 return result;
             }
         },
@@ -123,14 +122,12 @@ fn serve_pairing(incoming: &mut impl Read, mut partner: LocalPartner, out: &Resp
 /// Serves requests until the node disconnects. Responses are sent as they become ready, in any order.
 fn serve_requests(incoming: &mut impl Read, hsm: &Pkcs11Hsm, out: &Arc<ResponseWriter>) -> std::io::Result<()> {
     let tasks = Tasks::start()?;
-    let (_, workers) = hsm.hung_and_total_workers();
-    out.set_workers(workers);
     while let Some((id, frame)) = wire::read(incoming)? {
         let request = wire::body(&frame).map_err(malformed)?;
         // The status reads the worker pool's state, which the thread that wakes it may have locked. Every other future
         // only encodes and sends a result.
         let takes_locks = matches!(request, Request::Status);
-        let respond = dispatch(hsm, request, out.reply_to(id)).map_err(malformed)?;
+        let respond = dispatch(hsm, request, Reply { id, out: Arc::clone(out) }).map_err(malformed)?;
         if takes_locks { tasks.spawn(respond) } else { tasks::spawn_inline(respond) }
     }
     Ok(())
@@ -221,6 +218,59 @@ fn dispatch(hsm: &Pkcs11Hsm, request: Request<'_>, reply: Reply) -> Result<Pendi
         | Request::DestroyTransferKey
         | Request::CreateProof
         | Request::VerifyProof(_) => return Err(Malformed),
+    })
+}
+
+/// The destination of one request's response.
+struct Reply {
+    id: u64,
+    out: Arc<ResponseWriter>,
+}
+
+impl Reply {
+    fn send_when_ready<T: WireResult>(
+        self,
+        outcome: impl Future<Output = Result<T, HsmError>> + Send + 'static,
+    ) -> Pending<()> {
+        Box::pin(async move { self.out.send(self.id, &outcome.await) })
+    }
+}
+
+/// The socket that carries responses to the node. Sending never blocks, so a node that is slow to read cannot make a
+/// worker appear hung.
+struct ResponseWriter(Arc<Outgoing>);
+
+impl ResponseWriter {
+    fn start(socket: UnixStream) -> std::io::Result<Self> {
+        // The backlog has one response for each request, and the node bounds the number of its calls in flight.
+        let outgoing = Arc::new(Outgoing::new(socket, usize::MAX));
+        let flushing = Arc::clone(&outgoing);
+        std::thread::Builder::new().name("hsmd-out".into()).spawn(move || flushing.send_backlog())?;
+        Ok(Self(outgoing))
+    }
+
+    fn send<T: WireResult>(&self, id: u64, outcome: &Result<T, HsmError>) {
+        let frame = match outcome {
+            Ok(result) => encode_response(id, &result.pack()),
+            Err(error) => encode_response(id, &Response::Failed(WireError::from(error))),
+        };
+        if frame.is_some_and(|frame| self.0.push(id, frame)) {
+            self.0.flush();
+        }
+    }
+}
+
+impl Drop for ResponseWriter {
+    fn drop(&mut self) {
+        self.0.stop();
+    }
+}
+
+/// Encodes a response frame, or an error frame if the response is too long.
+fn encode_response(id: u64, response: &(impl Serialize + ?Sized)) -> Option<Frame> {
+    wire::frame(id, &response).or_else(|| {
+        let code = "a response that is too long".into();
+        wire::frame(id, &Response::Failed(WireError::Device { operation: "an operation".into(), code }))
     })
 }
 

@@ -57,37 +57,3 @@ fn invalid_hello_closes_the_connection() {
     drop(node_socket);
     server_thread.join().unwrap().unwrap();
 }
-
-fn answer(reply: Reply) {
-    tasks::spawn_inline(reply.send_when_ready(std::future::ready(Ok(()))));
-}
-
-#[test]
-fn responses_are_held_only_while_requests_wait_for_a_worker() {
-    let (mut node_socket, hsmd_socket) = UnixStream::pair().unwrap();
-    node_socket.set_nonblocking(true).unwrap();
-    let out = ResponseWriter::start(hsmd_socket).unwrap();
-    out.set_workers(2);
-    let received = [1, 2, 3, 4].map(|id| out.reply_to(id)).map(|reply| {
-        answer(reply);
-        std::iter::from_fn(|| wire::read(&mut node_socket).ok()?).map(|(id, _)| id).collect::<Vec<_>>()
-    });
-    assert_eq!(received, [vec![], vec![], vec![1, 2, 3], vec![4]]);
-    assert_eq!(out.send_held(), None);
-}
-
-#[test]
-fn held_responses_are_sent_although_the_next_operation_hangs() {
-    let (mut node_socket, hsmd_socket) = UnixStream::pair().unwrap();
-    node_socket.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
-    let out = ResponseWriter::start(hsmd_socket.try_clone().unwrap()).unwrap();
-    out.set_workers(1);
-    let [_hung, finishing @ ..] = [0, 1, 2, 3].map(|id| out.reply_to(id));
-    let reader = std::thread::spawn(move || wire::read(&mut PolledSocket::new(hsmd_socket, || out.send_held())));
-    for (id, reply) in (1..).zip(finishing) {
-        answer(reply);
-        assert_eq!(wire::read(&mut node_socket).unwrap().unwrap().0, id);
-    }
-    drop(node_socket);
-    assert!(reader.join().unwrap().unwrap().is_none());
-}
