@@ -12,6 +12,9 @@ pub const DROP_ENTRIES_MAX: u64 = 256;
 /// Number of requests that one write batch shrinks at most. Each changes several random pages, while votes wait.
 pub const SHRINK_REQUESTS_MAX: u32 = 64;
 
+/// Number of old requests that may stay whole and still be examined again for each segment, in some milliseconds.
+const RESCANNED_REQUESTS_MAX: usize = 1_024;
+
 /// Number of tombstones that one write deletes at most. Each changes one random page, while votes wait.
 pub const EXPIRE_TOMBSTONES_MAX: u32 = 128;
 
@@ -133,12 +136,22 @@ pub trait ArchiveStore {
 pub struct ShrinkPass {
     cutoff: Cutoff,
     position: u64,
+    /// Where the last page began. It can have requests that were too new.
+    last_page: u64,
+    /// How many examined requests have stayed whole.
+    kept: usize,
 }
 
 impl ShrinkPass {
     /// Starts at the oldest request.
     pub fn new(cutoff: Cutoff) -> Self {
-        Self { cutoff, position: 0 }
+        Self { cutoff, position: 0, last_page: 0, kept: 0 }
+    }
+
+    /// A later pass that skips the requests which this one has kept, if they are many. A voter keeps every card call
+    /// for days, and examining them all for each segment would take quadratic time.
+    pub fn resume(self, cutoff: Cutoff) -> Option<Self> {
+        (self.kept > RESCANNED_REQUESTS_MAX).then_some(Self { cutoff, position: self.last_page, ..self })
     }
 
     /// Examines the next few requests, and returns the batch that shrinks them. It has no writes if they must all stay.
@@ -153,11 +166,14 @@ impl ShrinkPass {
         if rows.iter().all(|row| row.first_entry >= Some(cutoff.before_entry)) {
             return Ok(None);
         }
+        self.last_page = self.position;
         self.position = rows.last().map_or(self.position, |row| row.position + 1);
         let writes = rows.iter().filter_map(|row| tombstone_for(row, cutoff)).map(|tombstone| {
             let ReserveId { tenant, request, .. } = tombstone.reserved_id;
             Write::Archive(ArchiveWrite::Shrink { tenant, request, cutoff })
         });
-        Ok(Some(WriteBatch { writes: writes.collect(), log_entries: Vec::new() }))
+        let writes: Vec<_> = writes.collect();
+        self.kept += rows.len() - writes.len();
+        Ok(Some(WriteBatch { writes, log_entries: Vec::new() }))
     }
 }

@@ -30,7 +30,9 @@ const STEPS_MAX: u64 = 8;
 
 #[derive(Default)]
 pub(super) struct Remover {
+    /// The end of the last pass that examined all old requests.
     shrunk_at: Option<Instant>,
+    last_pass: Option<ShrinkPass>,
     held_at: Option<Instant>,
 }
 
@@ -44,6 +46,7 @@ impl Remover {
         }
         let first_stored = ctx.marks()?.first_stored;
         if first_stored > 0 && self.shrunk_at.is_none_or(|at| at.elapsed() >= LATE_SHRINK_INTERVAL) {
+            self.last_pass = None;
             self.shrink(ctx, first_stored).await?;
         }
         let Some(segment) = ctx.store.segment_containing(first_stored)? else { return Ok(Progress::Idle) };
@@ -95,14 +98,20 @@ impl Remover {
             self.shrunk_at = None;
             return Ok(());
         };
-        let mut pass = ShrinkPass::new(Cutoff { before_entry, now });
+        let cutoff = Cutoff { before_entry, now };
+        let resumed = self.last_pass.take().and_then(|pass| pass.resume(cutoff));
+        let examines_all = resumed.is_none();
+        let mut pass = resumed.unwrap_or_else(|| ShrinkPass::new(cutoff));
         let mut pace = Pace::default();
         loop {
             let steps = 0..pace.steps(ctx.store.log_size()?);
             let read = || steps.map_while(|_| pass.next_batch(&*ctx.store).transpose()).collect::<Result<Vec<_>, _>>();
             let batches = blocking::run(read)?;
             if batches.is_empty() {
-                self.shrunk_at = Some(Instant::now());
+                if examines_all {
+                    self.shrunk_at = Some(Instant::now());
+                }
+                self.last_pass = Some(pass);
                 return Ok(());
             }
             let writes: Vec<_> = batches.into_iter().flat_map(|batch| batch.writes).collect();

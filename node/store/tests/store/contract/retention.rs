@@ -247,3 +247,22 @@ fn store_grows_by_at_most_100_bytes_for_each_shrunk_request() {
     println!("{bytes} bytes for each tombstone");
     assert!((48..=100).contains(&bytes), "{bytes}");
 }
+
+#[test]
+fn a_resumed_pass_skips_many_open_requests_and_misses_no_newer_one() {
+    const OPEN: u64 = 1_100;
+    for engine in engines() {
+        let s = engine.store();
+        let count_pages = |pass: &mut ShrinkPass| {
+            std::iter::from_fn(|| pass.next_batch(s).unwrap().map(|batch| wait(s.commit(batch)).unwrap())).count()
+        };
+        log(s, (0..OPEN).map(reserve_id).collect(), 1);
+        log(s, vec![reserve_id(OPEN), complete(OPEN, b"result")], 2);
+        assert_commits(s, mark(0..3));
+        let mut first = ShrinkPass::new(Cutoff { before_entry: 1, now: SOON });
+        assert_eq!((count_pages(&mut first), tombstone(s, OPEN)), (18, None));
+        let mut second = first.resume(Cutoff { before_entry: 3, now: SOON }).unwrap();
+        assert_eq!(count_pages(&mut second), 1);
+        assert!(tombstone(s, OPEN).is_some());
+    }
+}
