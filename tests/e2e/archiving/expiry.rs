@@ -152,6 +152,8 @@ async fn old_intents_are_refused_with_the_clocks_set_back_and_new_ones_take_thei
     for hours_ahead in [49, 0] {
         clock.set(hours_ahead);
         wait_expired(&cluster, 0).await;
+        let faults = cluster.archive_status(0).await.faults;
+        assert_eq!(faults.iter().any(|fault| fault.contains("expiry mark")), hours_ahead == 0, "{faults:?}");
         assert_refused(wrap_at(&client, "vault", time).await, "REQUEST_FORGOTTEN");
         assert_refused(client.tokenize(&to_tokenize, &card).await, "REQUEST_FORGOTTEN");
         assert_refused(client.reveal(&to_reveal).await, "REQUEST_FORGOTTEN");

@@ -8,7 +8,7 @@ use crate::state::fences::{Fences, UNCHECKED_HEARTBEATS_MAX};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 use tally_domain::health::{Finding, FindingKind};
-use tally_domain::time::format_duration;
+use tally_domain::time::{INTENT_VALIDITY_MAX_MS, format_duration};
 use tally_domain::{Digest, Edition, NodeName, Refusal, UnixMillis};
 use tally_ports::store::ArchiveMarks;
 use tally_proto::v1;
@@ -97,6 +97,14 @@ impl Status {
         [damage, recovery_key, fault, hang].into_iter().flatten().collect()
     }
 
+    /// Reports an expiry mark that refuses intents which are still valid. With correct clocks, it is days old.
+    fn recent_mark(&self, name: &NodeName, now: UnixMillis) -> Option<Finding> {
+        let mark = self.marks.expiry_mark.filter(|mark| now < mark.plus(INTENT_VALIDITY_MAX_MS))?;
+        let message = format!("{name} refuses card and wrap intents that are dated up to {mark}, its expiry mark");
+        let remedy = "check the clocks; see docs/runbooks/clock-errors.md".to_owned();
+        Some(Finding::warning(FindingKind::Retention, "expiry_mark", message, remedy).critical_if(true))
+    }
+
     /// The holds that need an operator. Limit windows and pending requests end by themselves.
     fn overdue(&self, now: UnixMillis) -> impl Iterator<Item = &Hold> {
         let overdue = self.held.iter().filter(move |held| held.expired_at.plus(OVERDUE_MS) <= now);
@@ -146,6 +154,7 @@ pub fn findings(ctx: &ArchiveContext) -> Vec<Finding> {
         let remedy = "upgrade all nodes, and raise `edition` in bundle.toml".to_owned();
         found.push(Finding::warning(FindingKind::Retention, "tombstone_expiry", message, remedy));
     }
+    found.extend(status.recent_mark(name, now()));
     found.extend(deferred_checks(name, &ctx.fences));
     found
 }
@@ -191,6 +200,8 @@ pub fn report(ctx: &ArchiveContext, proposed_ms: Option<u64>) -> Result<v1::GetA
         faults: status.faults(ctx.name(), Instant::now()).iter().map(ToString::to_string).collect(),
         ..Default::default()
     };
+    let has_archive_fault = !report.faults.is_empty();
+    report.faults.extend(status.recent_mark(ctx.name(), now()).map(|finding| finding.to_string()));
     let Some(retention_ms) = proposed_ms.or(report.retention_ms) else { return Ok(report) };
     let end = expired_before(ctx, retention_ms, segment_entries)?;
     report.expired_entries = end - report.dropped_entries;
@@ -199,7 +210,7 @@ pub fn report(ctx: &ArchiveContext, proposed_ms: Option<u64>) -> Result<v1::GetA
         report.expired_until_ms = Some(written_by(ctx, end)?.0);
         all = holds(ctx, end, retention_ms)?;
     }
-    if !report.faults.is_empty() && !all.contains(&Hold::Archive) {
+    if has_archive_fault && !all.contains(&Hold::Archive) {
         all.push(Hold::Archive);
     }
     report.holds =
