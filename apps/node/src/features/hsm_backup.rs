@@ -80,7 +80,6 @@ pub async fn wait_until_saved(ctx: &HsmBackupContext, key: &KeyName) -> Result<(
 /// `BACKUP_FAILED`, `STORAGE`.
 pub async fn wait_until_verified(ctx: &HsmBackupContext, kek: &KeyName, version: KekId) -> Result<(), Refusal> {
     if ctx.backup.backups().target().is_some()
-        && !ctx.hsm_backups.verified_copies.lock().contains(&version.0)
         && ctx.vault_store.key_copy(&version.0)?.is_some_and(|(_, is_verified)| !is_verified)
     {
         ctx.check_not_follower()?;

@@ -2,7 +2,7 @@
 
 use crate::clock::now;
 use parking_lot::Mutex;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tally_domain::{KeyName, UnixMillis};
 use tokio::sync::{Notify, oneshot};
@@ -17,8 +17,6 @@ pub struct HsmBackups {
     complete_at: AtomicU64,
     /// Whether this machine has each active key of this node. Only a restore changes that, while the node is stopped.
     pub(super) is_present: Mutex<HashMap<KeyName, bool>>,
-    /// The keys in the HSM whose backup copy this process has durably recorded as read back.
-    pub(super) verified_copies: Mutex<HashSet<[u8; 16]>>,
     /// Wakes the task.
     pub wake: Notify,
 }

@@ -68,6 +68,7 @@ pub(super) struct BackupWriter {
     pub fault: Option<String>,
     /// Keys whose backup has been started, but whose new key file has not been written yet.
     incomplete_keys: HashSet<KeyName>,
+    verified_copies: HashSet<[u8; 16]>,
     /// The generation number of the next manifest, once it is stored.
     next_generation: Option<u64>,
     /// The last manifest written since this node started: its file's digest, and its keys.
@@ -84,6 +85,7 @@ pub async fn maintain(ctx: Arc<HsmBackupContext>, facts: Arc<dyn KeyFacts>) {
         complete_backups: HashMap::new(),
         fault: None,
         incomplete_keys: HashSet::new(),
+        verified_copies: HashSet::new(),
         next_generation: None,
         last_manifest: None,
     };
@@ -266,11 +268,10 @@ impl BackupWriter {
     /// Records what the manifest covers: new keys in the HSM, and all changes before `started_at`.
     async fn record_complete(&mut self, started_at: RoundStart) -> anyhow::Result<()> {
         let copies = self.complete_backups.values().flat_map(|complete| &complete.copies);
-        let verified = &self.ctx.hsm_backups.verified_copies;
-        let new: Vec<_> = copies.filter(|object| !verified.lock().contains(*object)).copied().collect();
+        let new: Vec<_> = copies.filter(|object| !self.verified_copies.contains(*object)).copied().collect();
         if !new.is_empty() {
             record(&self.ctx, BackupWrite::Verified(new.clone())).await?;
-            verified.lock().extend(new);
+            self.verified_copies.extend(new);
         }
         for (_, complete) in self.complete_backups.iter_mut().filter(|(name, _)| !self.incomplete_keys.contains(*name))
         {
