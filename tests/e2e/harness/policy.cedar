@@ -49,8 +49,7 @@ when { context.wrap.context.contains("app=ledger") };
 permit (principal in Group::"operators", action == Action::"create_kek", resource);
 
 @id("change-keks")
-permit (principal in Group::"operators", action == Action::"change_kek", resource)
-when { context.kek.change != "destroy" || context.kek.version != 7 };
+permit (principal in Group::"operators", action == Action::"change_kek", resource);
 
 @id("stop")
 permit (principal in Group::"operators", action == Action::"freeze", resource);
