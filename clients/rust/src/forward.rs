@@ -4,7 +4,7 @@
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::liveness::ProbeTimeouts;
-use crate::params::{CARD_NUMBER_HINT, RequestParams, SignedIntent, random_request_id};
+use crate::params::{CARD_NUMBER_HINT, RequestParams, SignedIntent, new_request_id};
 use crate::profile::Profile;
 use crate::response::{BadField, DoneBy, RequestInfo, RequestState, done_by};
 use crate::timeouts::Timeouts;
@@ -157,7 +157,7 @@ impl Client {
     /// # Errors
     /// As [`Forward::params`].
     pub fn sign_forward(&self, forward: Forward) -> Result<SignedForward, ClientError> {
-        let intent = self.sign_intent(forward.params(self.profile(), random_request_id()?)?)?;
+        let intent = self.sign_intent(forward.params(self.profile(), new_request_id()?)?)?;
         forward.with_intent(self.profile(), intent)
     }
 

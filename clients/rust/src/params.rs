@@ -1,10 +1,12 @@
 //! Builds intents from request parameters by adding a request ID, a validity period and the client's signature.
 
 mod draft;
+mod request_id;
 mod signed;
 mod transaction;
 
 pub use draft::Draft;
+pub(crate) use request_id::{new_request_id, random_id};
 pub use signed::SignedIntent;
 
 use crate::error::ClientError;
@@ -381,7 +383,7 @@ impl RequestParams {
     fn intent(self, profile: &Profile) -> Result<Intent, ClientError> {
         let request_id = match self.request_id {
             Some(id) => id,
-            None => random_request_id()?,
+            None => new_request_id()?,
         };
         if self.note.len() > NOTE_MAX_BYTES || self.note.chars().any(char::is_control) {
             return Err(ClientError::Order { field: "note", want: "at most 256 bytes without control characters" });
@@ -467,13 +469,6 @@ fn backdate_ms(validity_ms: u64) -> u64 {
     let short = validity_ms <= INTENT_VALIDITY_MAX_MS - BACKDATE_MIN_MS;
     let longest = if short { INTENT_VALIDITY_MAX_MS } else { APPROVED_INTENT_VALIDITY_MAX_MS };
     longest.saturating_sub(validity_ms).clamp(BACKDATE_MIN_MS, BACKDATE_MAX_MS)
-}
-
-/// Generates a request ID from 16 random bytes.
-pub(crate) fn random_request_id() -> Result<RequestId, ClientError> {
-    let mut id = [0; 16];
-    getrandom::fill(&mut id).map_err(|_| ClientError::Randomness)?;
-    Ok(RequestId(id))
 }
 
 pub(crate) fn now() -> UnixMillis {

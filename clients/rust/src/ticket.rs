@@ -4,7 +4,7 @@
 //! signature, each in unpadded base64url, joined by a dot. Nodes never see a ticket. The customer can read it.
 
 use crate::error::ClientError;
-use crate::params::{CARD_NUMBER_HINT, RequestParams, SignedIntent, now, random_request_id};
+use crate::params::{CARD_NUMBER_HINT, RequestParams, SignedIntent, now, random_id};
 use crate::profile::Profile;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -115,7 +115,7 @@ impl Ticket {
         if contains_pan(subject.as_str().as_bytes()) {
             return Err(ClientError::Order { field: "subject", want: CARD_NUMBER_HINT });
         }
-        let id = random_request_id()?.to_string();
+        let id = random_id()?.to_string();
         let expires_at_ms = now().plus(LIFETIME_MAX_MS).0;
         let audience = audience.into();
         Ok(Self {

@@ -3,7 +3,7 @@
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::liveness::ProbeTimeouts;
-use crate::params::{SignedIntent, random_request_id};
+use crate::params::{SignedIntent, new_request_id};
 use crate::profile::Profile;
 use crate::response::{
     self, ChangedKek, CreatedKek, DataKey, KekInfo, Unwrapped, Wrapped, changed_kek, created_kek, data_key, kek,
@@ -67,12 +67,12 @@ impl BoundPlaintext {
 }
 
 impl Client {
-    /// Generates a random request ID.
+    /// Generates a request ID with 112 random bits. It begins with two bytes of the clock, which saves the nodes work.
     ///
     /// # Errors
     /// [`ClientError::Randomness`].
     pub fn new_request_id(&self) -> Result<RequestId, ClientError> {
-        random_request_id()
+        new_request_id()
     }
 
     /// Generates a data key under a KEK. Resending the intent returns the same key.
