@@ -33,6 +33,9 @@ REFILL_SECONDS = 1.0
 # The time that nodes get to finish the background work of a key refresh.
 SETTLE_SECONDS = 0.3
 
+# Five idle nodes use 2 to 10 % of a core. After a start, they use a whole one for a moment.
+IDLE_CORES_MAX = 0.15
+
 # The calls that one client keeps in progress at a distant cluster. With two round trips of 150 ms, they allow over 250
 # signatures a second. More would only wait at a slower cluster, and could exceed their deadline there.
 DISTANT_CALLERS = 80
@@ -101,6 +104,12 @@ class Contender(Cluster):
         self.nodes.close()
         self.pids = [self.start_node(config) for config in self.configs]
         self.wait_until_healthy()
+        wait_for("idle nodes", self.is_idle)
+
+    def is_idle(self) -> bool:
+        before = self.cpu_ms()
+        time.sleep(SETTLE_SECONDS)
+        return self.cpu_ms() - before < 1_000 * SETTLE_SECONDS * IDLE_CORES_MAX
 
     @contextmanager
     def delayed(self, round_trip_ms: int) -> Iterator[None]:
