@@ -71,7 +71,8 @@ class Contender(Cluster):
             append(config, f'[metrics]\nlisten = "127.0.0.1:{port}"\n')
         append(self.folder / "policy/policy.cedar", RULE)
         append(self.folder / "policy/limits.toml", "".join(LIMIT.format(key=key) for key in LIMITED_KEYS))
-        self.bench_profile, self.proxy = self.profile, self.add_proxy() if distant else None
+        self.bench_profile = self.profile
+        self.proxy = self.add_proxy() if distant else None
         sign_first_bundle(self)
         self.nodes = stack.enter_context(ExitStack())
         self.keys: set[str] = set()
