@@ -1,5 +1,6 @@
 // Usage: node speed.mjs TALLY EMPTY_FOLDER FILL [KEYS [REQUESTS]]. Prints how long each screen of a large cluster takes
 // to load in Chromium. FILL is the program support/search-index/examples/fill.rs.
+// It needs `anvil` on the PATH, or its path in ANVIL.
 
 import { execFileSync } from "node:child_process";
 import { join } from "node:path";
