@@ -77,7 +77,7 @@ async fn cluster_serves_every_day_and_announces_each_deadline_a_week_early() {
     let mut warned_on = BTreeMap::new();
     let mut done = BTreeSet::new();
     for day in 1..=days {
-        site.set_day(day);
+        site.start_day(day);
         site.do_business();
         match day {
             FIRST_DRILL_DAY => site.drill(),

@@ -49,7 +49,7 @@ impl Site {
         let (nodes, authority, card_token) = Default::default();
         let mut site =
             Self { nodes, dir, libfaketime: programs::libfaketime(), day: 0, authority, card_token, proposed: None };
-        site.set_day(0);
+        site.set_clocks(0);
         fs::write(site.file("card"), CARD).unwrap();
         site.create_authority();
         site.trust_only_current_authority();
@@ -76,8 +76,25 @@ impl Site {
         site
     }
 
+    /// A node reserves no budget until a heartbeat has shown it that its peers' clocks have jumped too.
+    pub fn start_day(&mut self, day: u64) {
+        self.set_clocks(day);
+        let jumped_at = self.now_ms();
+        // A heartbeat that is in flight when the clocks jump seems to be a day old. The next one corrects that.
+        let is_current = |peer: &Value| {
+            peer["last_heard"].as_u64().is_some_and(|time| time >= jumped_at)
+                && peer["clock_offset_ms"].as_i64().is_some_and(|offset| offset.unsigned_abs() < DAY_MS / 2)
+        };
+        wait_blocking("all nodes have measured their peers' clocks since the jump", || {
+            let output = self.command("tally", "--json node status").output().unwrap();
+            let status: Value = serde_json::from_slice(&output.stdout).unwrap();
+            let nodes = status["nodes"].as_array().unwrap();
+            nodes.iter().flat_map(|node| node["peers"].as_array().unwrap()).all(is_current).then_some(())
+        });
+    }
+
     /// Moves all clocks at the same moment.
-    pub fn set_day(&mut self, day: u64) {
+    fn set_clocks(&mut self, day: u64) {
         self.day = day;
         fs::write(self.file("clock.new"), format!("+{day}d\n")).unwrap();
         fs::rename(self.file("clock.new"), self.file("clock")).unwrap();
@@ -96,18 +113,8 @@ impl Site {
     }
 
     /// The findings of `tally node status`, which must report a healthy cluster.
-    ///
-    /// A heartbeat that is in flight when the clocks jump seems to be a day old. The next one corrects that.
     pub fn findings(&self) -> Vec<Value> {
-        wait_blocking("all nodes have measured their peers' clocks since the jump", || {
-            let output = self.command("tally", "--json node status").output().unwrap();
-            let status: Value = serde_json::from_slice(&output.stdout).unwrap();
-            let findings = status["findings"].as_array().unwrap().clone();
-            findings.iter().all(|finding| finding["kind"] != "clock_skew").then(|| {
-                assert!(output.status.success(), "day {}: {}", self.day, status["findings"]);
-                findings
-            })
-        })
+        self.tally("node status")["findings"].as_array().unwrap().clone()
     }
 
     /// Pays 250 USDC under a daily limit of 5,000, and reads the data key and the card of the first day.
