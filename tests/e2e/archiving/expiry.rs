@@ -161,6 +161,8 @@ async fn old_intents_are_refused_with_the_clocks_set_back_and_new_ones_take_thei
         assert_refused(client.sign(&signed).await, "ALREADY_SIGNED");
         assert_eq!(reason(client.request(ID).await), Reason::RequestNotFound);
     }
+    let metrics = crate::harness::telemetry::node_metrics(&cluster, 0);
+    assert!(!metrics.contains("tally_refusals_total{reason=\"EXPIRED\""), "{metrics}");
     client.sign(&unsent).await.expect("the mark does not apply to signatures");
 
     clock.set(49);

@@ -187,8 +187,6 @@ pub async fn log_refusal_with_usage(
 ) -> Refusal {
     let refusal = clocks::with_diagnosis(ctx, refusal, &from);
     let intent = verified.intent();
-    tracing::info!(reason = refusal.reason.as_str(), facts = ?refusal.to_metadata(), "refused");
-    count_refusal(ctx, &refusal, &from);
     let refuse = Write::Refuse {
         tenant: intent.tenant.clone(),
         request: intent.request_id,
@@ -201,7 +199,13 @@ pub async fn log_refusal_with_usage(
         false => Vec::new(),
     };
     let batch = WriteBatch { writes: vec![reserve_id(verified), refuse], log_entries };
-    match commit(ctx, while_bundle_active(batch, verified.bundle())).await {
+    let committed = commit(ctx, while_bundle_active(batch, verified.bundle())).await;
+    // A late repetition of a call that may have been carried out must not be reported as refused.
+    if !committed.as_ref().is_err_and(Tombstone::is_source_of) {
+        tracing::info!(reason = refusal.reason.as_str(), facts = ?refusal.to_metadata(), "refused");
+        count_refusal(ctx, &refusal, &from);
+    }
+    match committed {
         Ok(_) => {
             ctx.logged_decisions.record(verified, decision);
             refusal
