@@ -26,7 +26,8 @@ pub struct EnvelopeSignature {
 /// `action`, `kind` and `purpose` take the values of the enums below. Their type is uint32, which has the same encoding.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct IntentBody {
-    /// The idempotency key: 16 random bytes, such as those of a UUID. It permanently identifies one intent within the tenant.
+    /// The idempotency key: 16 bytes that cannot be guessed, such as those of a random UUID. It identifies one intent within the
+    /// tenant. That is permanent, except for card and wrap calls at a node with `tombstone_expiry`.
     #[prost(bytes = "vec", tag = "1")]
     pub request_id: ::prost::alloc::vec::Vec<u8>,
     #[prost(string, tag = "2")]
