@@ -82,7 +82,7 @@ impl Site {
         let jumped_at = self.now_ms();
         // A heartbeat that is in flight when the clocks jump seems to be a day old. The next one corrects that.
         let is_current = |peer: &Value| {
-            peer["last_heard"].as_u64().is_some_and(|time| time >= jumped_at)
+            peer["last_heard_ms"].as_u64().is_some_and(|time| time >= jumped_at)
                 && peer["clock_offset_ms"].as_i64().is_some_and(|offset| offset.unsigned_abs() < DAY_MS / 2)
         };
         wait_blocking("all nodes have measured their peers' clocks since the jump", || {
