@@ -42,7 +42,7 @@ pub use crypto::exact_key::ExactPublicKey;
 pub use crypto::hsm_public_key::{HsmPublicKey, digest_info};
 pub use currency::Currency;
 pub use digest::Digest;
-pub use edition::Edition;
+pub use edition::{Edition, EditionRule};
 pub use freeze::Freeze;
 pub use freeze_name::{FreezeId, FreezeName, Scope};
 pub use hsm_key::{HsmKeyRecord, HsmKeySpec, Material};

@@ -4,7 +4,7 @@
 //! because their transactions carry a chain ID. `docs/internals/adding-a-chain.md` has the steps for adding a family.
 
 use crate::base::described::described;
-use crate::base::edition::Edition;
+use crate::base::edition::{Edition, EditionRule};
 use crate::base::scheme::Scheme;
 use std::fmt;
 
@@ -32,21 +32,21 @@ described! {
             main: ExactNetwork::Bitcoin,
             decimals: 8,
             schemes: &[Scheme::EcdsaSecp256k1, Scheme::Taproot],
-            since: Edition::Two,
+            since: EditionRule::BitcoinAndSolana.since(),
         },
         Solana => FamilySpec {
             namespace: "solana:",
             main: ExactNetwork::Solana,
             decimals: 9,
             schemes: &[Scheme::Ed25519],
-            since: Edition::Two,
+            since: EditionRule::BitcoinAndSolana.since(),
         },
         Tron => FamilySpec {
             namespace: "tron:",
             main: ExactNetwork::Tron,
             decimals: 6,
             schemes: &[Scheme::EcdsaSecp256k1],
-            since: Edition::Three,
+            since: EditionRule::Tron.since(),
         },
     }
 }

@@ -3,7 +3,7 @@
 
 use crate::base::algorithm::{Algorithm, Curve, Padding, RsaSize};
 use crate::base::described::described;
-use crate::base::edition::Edition;
+use crate::base::edition::{Edition, EditionRule};
 use crate::base::scheme::{HsmScheme, Purpose, UnknownWord};
 use std::fmt;
 
@@ -61,7 +61,7 @@ described! {
         Rsa3072Pkcs1 => SchemeSpec {
             name: "rsa-3072-pkcs1",
             number: 5,
-            since: Edition::Three,
+            since: EditionRule::Jwts.since(),
             category: HsmScheme::Rsa3072,
             jose: "RS256",
             algorithm: Algorithm::Rsa(RsaSize::Bits3072, Padding::Pkcs1),
@@ -70,7 +70,7 @@ described! {
         EcdsaP384 => SchemeSpec {
             name: "ecdsa-p384",
             number: 6,
-            since: Edition::Four,
+            since: EditionRule::MoreHsmSchemes.since(),
             category: HsmScheme::EcdsaP256,
             jose: "ES384",
             algorithm: Algorithm::Ecdsa(Curve::P384),
@@ -78,7 +78,7 @@ described! {
         Rsa2048 => SchemeSpec {
             name: "rsa-2048",
             number: 7,
-            since: Edition::Four,
+            since: EditionRule::MoreHsmSchemes.since(),
             category: HsmScheme::Rsa3072,
             jose: "PS256",
             algorithm: Algorithm::Rsa(RsaSize::Bits2048, Padding::Pss),
@@ -86,7 +86,7 @@ described! {
         Rsa2048Pkcs1 => SchemeSpec {
             name: "rsa-2048-pkcs1",
             number: 8,
-            since: Edition::Four,
+            since: EditionRule::MoreHsmSchemes.since(),
             category: HsmScheme::Rsa3072,
             jose: "RS256",
             algorithm: Algorithm::Rsa(RsaSize::Bits2048, Padding::Pkcs1),
@@ -94,7 +94,7 @@ described! {
         Rsa4096 => SchemeSpec {
             name: "rsa-4096",
             number: 9,
-            since: Edition::Four,
+            since: EditionRule::MoreHsmSchemes.since(),
             category: HsmScheme::Rsa3072,
             jose: "PS256",
             algorithm: Algorithm::Rsa(RsaSize::Bits4096, Padding::Pss),
@@ -102,7 +102,7 @@ described! {
         Rsa4096Pkcs1 => SchemeSpec {
             name: "rsa-4096-pkcs1",
             number: 10,
-            since: Edition::Four,
+            since: EditionRule::MoreHsmSchemes.since(),
             category: HsmScheme::Rsa3072,
             jose: "RS256",
             algorithm: Algorithm::Rsa(RsaSize::Bits4096, Padding::Pkcs1),
@@ -136,7 +136,7 @@ described! {
         Tokenize => PurposeSpec { name: "tokenize", number: 5, since: Edition::One, category: Purpose::Tokenize },
         /// JSON Web Tokens, whose claims the rules see. The key signs no plain message, because that could be a token
         /// too.
-        Jwt => PurposeSpec { name: "jwt", number: 6, since: Edition::Three, category: Purpose::Message },
+        Jwt => PurposeSpec { name: "jwt", number: 6, since: EditionRule::Jwts.since(), category: Purpose::Message },
     }
 }
 

@@ -16,7 +16,7 @@ pub use ledger::{
     BucketLedger, ReservationConflict, Units, VotedReservation, blocked_until, largest_reservation, prune_cutoff,
 };
 
-use crate::base::edition::Edition;
+use crate::base::edition::{Edition, EditionRule};
 use crate::base::time::{CLOCK_TOLERANCE_MS, UnixMillis};
 use crate::facts::BATCH_PAYMENTS_MAX;
 use crate::limits::limit::{BucketId, Charge};
@@ -43,10 +43,7 @@ pub const BATCH_BUCKETS_MAX: usize = BATCH_PAYMENTS_MAX + BUCKETS_MAX;
 
 /// Maximum number of limit buckets that one request is charged to.
 pub const fn buckets_max(edition: Edition) -> usize {
-    match edition {
-        Edition::One | Edition::Two => BUCKETS_MAX,
-        Edition::Three | Edition::Four => BATCH_BUCKETS_MAX,
-    }
+    if edition.has(EditionRule::BatchPayouts) { BATCH_BUCKETS_MAX } else { BUCKETS_MAX }
 }
 
 /// Maximum reservations per request in one bucket. After a conflict, a leader can retry twice with other ranges. A

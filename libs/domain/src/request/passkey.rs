@@ -12,7 +12,7 @@ pub use key::CredentialKey;
 pub use mnemonic::mnemonic;
 
 use crate::base::digest::{Digest, TaggedHash};
-use crate::base::edition::Edition;
+use crate::base::edition::{Edition, EditionRule};
 use crate::base::ids::NodeName;
 use crate::crypto::dsse::{Envelope, SigningKey, VerifyingKey, content_digest};
 pub use crate::records::{Assertion, PasskeySignature};
@@ -93,10 +93,12 @@ pub enum AssertionRules {
 impl AssertionRules {
     /// The rules for a user, who may be in a group that requires device-bound passkeys.
     pub fn new(edition: Edition, is_device_bound: bool) -> Self {
-        match edition {
-            Edition::One | Edition::Two => Self::EditionTwo,
-            Edition::Three | Edition::Four if is_device_bound => Self::DeviceBound,
-            Edition::Three | Edition::Four => Self::AnyDevice,
+        if edition.lacks(EditionRule::DeviceBoundPasskeys) {
+            Self::EditionTwo
+        } else if is_device_bound {
+            Self::DeviceBound
+        } else {
+            Self::AnyDevice
         }
     }
 

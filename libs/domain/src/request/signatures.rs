@@ -1,7 +1,7 @@
 //! Requests with several signatures: the maximum count, the digest that votes cover, and lists of raw digests.
 
 use crate::base::digest::{Digest, TaggedHash};
-use crate::base::edition::Edition;
+use crate::base::edition::{Edition, EditionRule};
 use crate::base::path::DerivationPath;
 use crate::request::intent::{BadIntent, decode_canonical};
 use prost::Message as _;
@@ -17,10 +17,7 @@ pub const SWEEP_SIGNATURES_MAX: usize = 1_750;
 
 /// Maximum number of signatures in a Bitcoin transaction.
 pub const fn signatures_max(edition: Edition) -> usize {
-    match edition {
-        Edition::One | Edition::Two => SIGNATURES_MAX,
-        Edition::Three | Edition::Four => SWEEP_SIGNATURES_MAX,
-    }
+    if edition.has(EditionRule::LargeSweeps) { SWEEP_SIGNATURES_MAX } else { SIGNATURES_MAX }
 }
 
 /// Computes the digest that votes cover for an ordered list of signatures, from the path and digest of each. For a

@@ -6,7 +6,7 @@
 use super::{Action, ActionKind, ContentKind, ExactAction, Intent};
 use crate::base::chain::WalletFormat;
 use crate::base::digest::Digest;
-use crate::base::edition::Edition;
+use crate::base::edition::{Edition, EditionRule};
 use crate::base::exact_scheme::ExactPurpose;
 use crate::base::scheme::Purpose;
 use crate::request::reason::Refusal;
@@ -124,9 +124,9 @@ impl PayloadKind {
     /// decoders are designed for at most 64 KiB.
     pub fn detachable_since(self) -> Option<Edition> {
         match self {
-            Self::Wallet(format) => format.spec().may_be_detached.then_some(Edition::Two),
-            Self::Iso20022 => Some(Edition::Two),
-            Self::EvmTransaction | Self::TypedData => Some(Edition::Three),
+            Self::Wallet(format) => format.spec().may_be_detached.then_some(EditionRule::DetachedFiles.since()),
+            Self::Iso20022 => Some(EditionRule::DetachedFiles.since()),
+            Self::EvmTransaction | Self::TypedData => Some(EditionRule::DetachedEvmContent.since()),
             _ => None,
         }
     }

@@ -4,7 +4,7 @@ use super::header::{BAD_THUMBPRINT, is_thumbprint};
 use super::json::{self, Json, Members};
 use super::{BAD_ALGORITHM, BAD_AUDIENCE, BAD_TEXT, BAD_TIMES, BadJwt, JwtContent, SIGNING_INPUT_MAX_BYTES, is_text};
 use crate::base::coded_text::phrase;
-use crate::base::edition::Edition;
+use crate::base::edition::{Edition, EditionRule};
 use crate::facts::JwtFacts;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use zeroize::Zeroizing;
@@ -25,7 +25,7 @@ impl JwtContent {
     /// # Errors
     /// [`BadJwt`].
     pub fn of_signing_input(input: &[u8]) -> Result<Self, BadJwt> {
-        Self::of_signing_input_under(Edition::Four, input)
+        Self::of_signing_input_under(EditionRule::JwtThumbprints.since(), input)
     }
 
     /// Like [`Self::of_signing_input`], but accepts only what nodes accept under this bundle edition.
@@ -44,7 +44,7 @@ impl JwtContent {
         optional_text(&mut header, "kid")?;
         // Like `kid`, it only selects among the keys that a verifier already trusts, so it is not a fact.
         if let Some(thumbprint) = header.remove("x5t") {
-            if edition < Edition::Four {
+            if edition.lacks(EditionRule::JwtThumbprints) {
                 return Err(BadJwt(phrase!("jwt.thumbprint_edition", "`x5t` needs a policy bundle of edition 4")));
             }
             text(thumbprint).filter(|text| is_thumbprint(text)).ok_or(BAD_THUMBPRINT)?;
