@@ -11,7 +11,7 @@ use curve25519_dalek_4::MontgomeryPoint;
 use rand_core::CryptoRng;
 use std::collections::BTreeMap;
 use tally_domain::digest::TaggedHash;
-use tally_domain::{Edition, PartyIndex};
+use tally_domain::{Edition, EditionRule, PartyIndex};
 use tally_ecdsa::on_wiped_stack;
 use zeroize::Zeroizing;
 
@@ -28,7 +28,7 @@ impl Channel {
     pub fn new<R: CryptoRng + ?Sized>(edition: Edition, rng: &mut R) -> (Self, [u8; 32]) {
         let mut random = Box::new(Zeroizing::new([0; 32]));
         rng.fill_bytes(random.as_mut_slice());
-        if edition < Edition::Four {
+        if edition.lacks(EditionRule::EncryptedFrames) {
             return (Self { secret: None, nonces: BTreeMap::new() }, **random);
         }
         let public = on_wiped_stack(|| MontgomeryPoint::mul_base_clamped(**random));

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use tally_domain::digest::TaggedHash;
 use tally_domain::{
-    Attempt, ClusterId, DerivationPath, Digest, EcdsaEngine, Edition, Epoch, KeyName, NodeName, PartyIndex, RequestId,
-    Scheme, Tenant, Threshold,
+    Attempt, ClusterId, DerivationPath, Digest, EcdsaEngine, Edition, EditionRule, Epoch, KeyName, NodeName,
+    PartyIndex, RequestId, Scheme, Tenant, Threshold,
 };
 
 /// Version of the threshold protocols, hashed into every session id. Nodes of different versions never share a session.
@@ -125,7 +125,7 @@ impl SessionId {
     /// A receiver accepts both forms, so the parties need not agree on the edition, and the hash does not cover it.
     #[must_use]
     pub fn under(self, edition: Edition) -> Self {
-        Self { sends_order_proofs: edition >= Edition::Four, ..self }
+        Self { sends_order_proofs: edition.has(EditionRule::OrderProofs), ..self }
     }
 
     pub(crate) fn sends_order_proofs(&self) -> bool {

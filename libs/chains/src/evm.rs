@@ -24,7 +24,7 @@ use call::Effects;
 use tally_domain::facts::{
     AllowanceCap, Amount, EvmCall, Facts, OpaqueFacts, TransactionFacts, UndecodedCall, split_attribution,
 };
-use tally_domain::{Digest, Edition};
+use tally_domain::{Digest, Edition, EditionRule};
 use unsigned::{CommonFields, UnsignedTransaction};
 
 /// Uniswap's Permit2. It has this address on every chain with an official deployment. Other addresses are not
@@ -56,7 +56,7 @@ pub(crate) fn decode(edition: Edition, chain: &str, content: &[u8]) -> Result<De
     let parts = tx.common_fields();
     let mut facts = facts(edition, chain, &parts);
     if let Facts::Opaque(opaque) = &mut facts
-        && edition >= Edition::Three
+        && edition.has(EditionRule::BatchPayouts)
     {
         opaque.batch = batch::of_transaction(chain, &parts).map(Box::new);
     }
@@ -112,7 +112,7 @@ fn attributed_effects(edition: Edition, parts: &CommonFields<'_>) -> Result<(Eff
 }
 
 fn attribution(edition: Edition, input: &[u8]) -> Option<(&[u8], String)> {
-    if edition >= Edition::Two { split_attribution(input) } else { None }
+    if edition.has(EditionRule::AttributionSuffixes) { split_attribution(input) } else { None }
 }
 
 fn opaque(chain: &str, parts: &CommonFields<'_>, attributed: Option<(&[u8], String)>, why: String) -> OpaqueFacts {

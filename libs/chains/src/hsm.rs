@@ -5,7 +5,7 @@
 use crate::{ChainError, Decoded, ToSign, evm, iso20022, raw, solana, tron, typed_data};
 use tally_domain::algorithm::{Algorithm, Curve, Padding};
 use tally_domain::facts::Facts;
-use tally_domain::{Digest, Edition, ExactHsmScheme, PayloadKind, Scheme};
+use tally_domain::{Digest, Edition, EditionRule, ExactHsmScheme, PayloadKind, Scheme};
 
 /// Reads the content of an intent for a key in an HSM, as [`crate::decode`] does for a threshold key.
 ///
@@ -93,7 +93,7 @@ fn message(edition: Edition, scheme: ExactHsmScheme, content: &[u8]) -> Result<D
         return Err(ChainError::Empty);
     }
     // Tron signs the plain SHA-256 of a transaction. A payment file cannot be one: XML does not allow the byte 0x02.
-    if edition >= Edition::Three && scheme == ExactHsmScheme::EcdsaSecp256k1 && tron::may_be_transaction(content) {
+    if edition.has(EditionRule::Tron) && scheme == ExactHsmScheme::EcdsaSecp256k1 && tron::may_be_transaction(content) {
         return Err(tron::BadTron::Disguised.into());
     }
     Ok(Decoded {

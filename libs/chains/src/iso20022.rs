@@ -59,11 +59,11 @@ use crate::{ChainError, Decoded, ToSign};
 use sha2::{Digest as _, Sha256};
 use tally_domain::facts::{Facts, PaymentFacts};
 use tally_domain::intent::ENVELOPE_MAX_BYTES;
-use tally_domain::{Digest, Edition, Scheme};
+use tally_domain::{Digest, Edition, EditionRule, Scheme};
 
 /// The edition for programs without a bundle, which must read every file that nodes have signed. Edition 4 gives the
 /// same facts, but refuses more files.
-pub(crate) const LENIENT_EDITION: Edition = Edition::Three;
+pub(crate) const LENIENT_EDITION: Edition = EditionRule::StrictPaymentFiles.last_without();
 
 /// Decodes a payment file into facts, independently of any bundle, key or signature scheme. Nodes may refuse a file that
 /// this accepts.
@@ -79,10 +79,10 @@ pub(crate) fn payment_as(edition: Edition, content: &[u8]) -> Result<PaymentFact
         return Err(ChainError::Empty);
     }
     xml::read(content, |document| {
-        if edition >= Edition::Four {
+        if edition.has(EditionRule::StrictPaymentFiles) {
             encoding::check_long_declaration(content)?;
         }
-        let nesting = if edition >= Edition::Four { nesting::check(document) } else { Ok(()) };
+        let nesting = if edition.has(EditionRule::StrictPaymentFiles) { nesting::check(document) } else { Ok(()) };
         // An unsupported element is the better explanation, so it is reported first.
         let facts = pain001::facts(edition, document)?;
         nesting?;

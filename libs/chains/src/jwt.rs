@@ -2,9 +2,9 @@
 //! content describes it.
 
 use crate::{ChainError, Decoded, ToSign};
-use tally_domain::Edition;
 use tally_domain::facts::Facts;
 use tally_domain::jwt::JwtContent;
+use tally_domain::{Edition, EditionRule};
 
 /// `key_algorithm` is the JOSE name of the key's scheme.
 pub(crate) fn decode(
@@ -13,7 +13,7 @@ pub(crate) fn decode(
     chain: &str,
     content: &[u8],
 ) -> Result<Decoded, ChainError> {
-    if edition < Edition::Three {
+    if edition.lacks(EditionRule::Jwts) {
         return Err(ChainError::NeedsEditionThree);
     }
     if !chain.is_empty() {

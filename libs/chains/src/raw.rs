@@ -2,9 +2,9 @@
 //! validates one digest and converts it to the signing input for the key's scheme.
 
 use crate::{ChainError, Decoded, Job, Jobs, ToSign};
-use tally_domain::Edition;
 use tally_domain::facts::{Facts, RawFacts};
 use tally_domain::signatures::RawDigest;
+use tally_domain::{Edition, EditionRule};
 
 pub(crate) fn decode_single(
     content: &[u8],
@@ -19,7 +19,7 @@ pub(crate) fn decode_list(
     content: &[u8],
     to_sign: impl Fn(&[u8]) -> Result<ToSign, ChainError>,
 ) -> Result<Decoded, ChainError> {
-    if edition < Edition::Two {
+    if edition.lacks(EditionRule::DigestLists) {
         return Err(ChainError::ListNeedsEdition);
     }
     let mut facts = Vec::new();

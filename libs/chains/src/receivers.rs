@@ -5,7 +5,7 @@ use crate::evm::lower_hex;
 use crate::{ChainError, Decoded, Wallet};
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::facts::{Authorization, Batch, CANCEL_NONCE, Facts, Movement, Paths};
-use tally_domain::{DerivationPath, Edition};
+use tally_domain::{DerivationPath, Edition, EditionRule};
 
 impl Wallet {
     /// Returns the public key at a receiving path.
@@ -30,7 +30,7 @@ impl Decoded {
         wallet: &Wallet,
         receiving_paths: &[DerivationPath],
     ) -> Result<Self, ChainError> {
-        if edition < Edition::Three {
+        if edition.lacks(EditionRule::OwnAddresses) {
             return if receiving_paths.is_empty() { Ok(self) } else { Err(ChainError::NeedsEditionThree) };
         }
         let Some(movements) = movements(&mut self.facts) else { return Ok(self) };

@@ -11,7 +11,7 @@ use alloy_primitives::{Address, hex};
 use serde_json::{Value, json};
 use std::fmt;
 use tally_domain::facts::{Facts, ReservesFacts};
-use tally_domain::{ChainFamily, Digest, Edition, ExactHsmScheme, ExactNetwork, HsmPublicKey, PublicKey};
+use tally_domain::{ChainFamily, Digest, Edition, EditionRule, ExactHsmScheme, ExactNetwork, HsmPublicKey, PublicKey};
 
 /// The longest challenge. It leaves room for a sentence and a nonce, and keeps a Solana message within one packet.
 pub const CHALLENGE_MAX_BYTES: usize = 256;
@@ -175,7 +175,9 @@ impl Challenge {
 
     /// The EIP-712 digest of the statement for an EVM address.
     fn digest(&self, address: &str) -> Option<Digest> {
-        let decoded = typed_data::decode(Edition::Three, &self.chain.caip2(), &self.content(address)).ok()?;
+        let decoded =
+            typed_data::decode(EditionRule::ProofOfReserves.since(), &self.chain.caip2(), &self.content(address))
+                .ok()?;
         Some(decoded.jobs.digest())
     }
 
@@ -264,7 +266,8 @@ pub(crate) fn recognise_text(
     let text = std::str::from_utf8(content).ok()?;
     let (block, text) = text.strip_prefix(&prefix(chain, address))?.split_once(". Challenge: ")?;
     let challenge = Challenge::new(chain, text, Some(block).filter(|block| *block != NO_BLOCK)).ok()?;
-    (edition >= Edition::Three && challenge.content(address) == content).then(|| challenge.into_facts(address.into()))
+    (edition.has(EditionRule::ProofOfReserves) && challenge.content(address) == content)
+        .then(|| challenge.into_facts(address.into()))
 }
 
 /// Returns the facts of typed data that has the digest of a statement. Comparing digests leaves no room for another
@@ -272,7 +275,7 @@ pub(crate) fn recognise_text(
 pub(crate) fn recognise_typed_data(edition: Edition, decoded: &Decoded) -> Option<ReservesFacts> {
     let Facts::TypedData(typed) = &decoded.facts else { return None };
     let [(_, account), (_, block), (_, text)] = typed.fields.as_slice() else { return None };
-    if edition < Edition::Three || typed.primary_type != PRIMARY_TYPE {
+    if edition.lacks(EditionRule::ProofOfReserves) || typed.primary_type != PRIMARY_TYPE {
         return None;
     }
     let block = Some(block.as_str()).filter(|block| !block.is_empty());

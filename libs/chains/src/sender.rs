@@ -7,10 +7,10 @@ use crate::address::address_from_key;
 use crate::bitcoin::bip137;
 use crate::evm::lower_hex;
 use crate::{Decoded, message, parse_evm_address, reserves};
-use tally_domain::Edition;
 use tally_domain::facts::{
     Amount, AssetRef, CANCEL_NONCE, Facts, Movement, OnBehalf, TransactionFacts, TypedDataFacts,
 };
+use tally_domain::{Edition, EditionRule};
 
 /// Field names for the signing account in permits and authorizations: ERC-2612, DAI, EIP-3009.
 const SIGNER_FIELDS: [&str; 4] = ["owner", "holder", "from", "authorizer"];
@@ -30,7 +30,7 @@ impl Decoded {
         content: &[u8],
         public_key: impl FnOnce() -> Option<Vec<u8>>,
     ) -> Self {
-        if edition < Edition::Two {
+        if edition.lacks(EditionRule::SignerFacts) {
             return self;
         }
         if let Facts::AddressProof(proof) = &mut self.facts {

@@ -9,7 +9,7 @@ use bitcoin::key::TapTweak as _;
 use bitcoin::secp256k1::{self, Message, Secp256k1, schnorr};
 use tally_domain::facts::Facts;
 use tally_domain::key::KeyRecord;
-use tally_domain::{Digest, Edition, PublicKey, Scheme};
+use tally_domain::{Digest, Edition, EditionRule, PublicKey, Scheme};
 
 /// The statement of a run.
 pub fn statement(run: &Digest) -> Vec<u8> {
@@ -51,7 +51,7 @@ fn verify_taproot(internal_key: &[u8], digest: Digest, signature: &[u8]) -> Opti
 }
 
 pub(crate) fn decode(edition: Edition, scheme: Scheme, chain: &str, content: &[u8]) -> Result<Decoded, ChainError> {
-    if edition < Edition::Three {
+    if edition.lacks(EditionRule::Ceremonies) {
         return Err(ChainError::NeedsEditionThree);
     }
     let run = Digest::from_slice(content).filter(|_| chain.is_empty()).ok_or(ChainError::Trial)?;

@@ -27,7 +27,7 @@ use domain::Domain;
 use hash::{Scalar, StructHasher};
 use json::Json;
 use tally_domain::facts::{Facts, TypedDataFacts};
-use tally_domain::{Digest, Edition, text};
+use tally_domain::{Digest, Edition, EditionRule, text};
 use types::Types;
 use values::Values;
 
@@ -70,7 +70,7 @@ fn read(edition: Edition, chain: &str, content: &[u8]) -> Result<Decoded, ChainE
         return Err(ChainError::ChainMismatch { chain_id, intent: chain.into() });
     }
     let encode_type = data.types.encode_type(&data.primary_type)?;
-    let call_data = batch::call_data(&encode_type, &data.message).filter(|_| edition >= Edition::Three);
+    let call_data = batch::call_data(&encode_type, &data.message).filter(|_| edition.has(EditionRule::BatchPayouts));
     let call_data_chars = call_data.map_or(0, |(_, chars)| chars);
     if call_data_chars > CALL_DATA_MAX_CHARS || content.len() > DISPLAY_MAX_BYTES + call_data_chars {
         return Err(too_large());
@@ -80,20 +80,16 @@ fn read(edition: Edition, chain: &str, content: &[u8]) -> Result<Decoded, ChainE
     let fields = hasher.into_fields();
     let digest = keccak256([&[0x19, 0x01], data.domain.separator().as_slice(), message.as_slice()].concat());
     let values = Values(&fields);
-    let (chain, authorization) = match edition {
-        Edition::One => (by_id, None),
-        Edition::Two | Edition::Three | Edition::Four => {
-            let chain = if by_id.is_empty() { by_salt } else { by_id };
-            (chain, authorizations::authorization(&data.domain, &encode_type, values).map(Box::new))
-        }
+    let (chain, authorization, safe) = if edition.has(EditionRule::MoreTypedData) {
+        let chain = if by_id.is_empty() { by_salt } else { by_id };
+        let authorization = authorizations::authorization(&data.domain, &encode_type, values).map(Box::new);
+        let safe = safe::transaction(edition, &chain, data.domain.contract, &encode_type, values).map(Box::new);
+        (chain, authorization, safe)
+    } else {
+        (by_id, None, None)
     };
-    let safe = match edition {
-        Edition::One => None,
-        Edition::Two | Edition::Three | Edition::Four => {
-            safe::transaction(edition, &chain, data.domain.contract, &encode_type, values).map(Box::new)
-        }
-    };
-    let batch = (edition >= Edition::Three).then(|| batch::batch(&chain, &data.domain, &encode_type, values));
+    let batch =
+        edition.has(EditionRule::BatchPayouts).then(|| batch::batch(&chain, &data.domain, &encode_type, values));
     let facts = TypedDataFacts {
         chain,
         allowances: permits::allowances(edition, &data.domain, &data.primary_type, &encode_type, values),

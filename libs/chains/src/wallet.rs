@@ -8,7 +8,8 @@ use std::fmt::Write as _;
 use tally_domain::algorithm::{Algorithm, Curve};
 use tally_domain::facts::{AddressProof, Facts};
 use tally_domain::{
-    ChainFamily, DerivationPath, Digest, Edition, ExactNetwork, HsmPublicKey, PublicKey, Scheme, WalletFormat,
+    ChainFamily, DerivationPath, Digest, Edition, EditionRule, ExactNetwork, HsmPublicKey, PublicKey, Scheme,
+    WalletFormat,
 };
 
 /// Highest address index that counts as the key's own. Funds sent far beyond the indices in use are lost unless the
@@ -104,7 +105,9 @@ impl Wallet {
         receiving_paths: &[DerivationPath],
     ) -> Result<Decoded, ChainError> {
         let family = format.spec().family;
-        if edition < Edition::Three && (family.spec().since == Edition::Three || !receiving_paths.is_empty()) {
+        let lacks_tron = family == ChainFamily::Tron && edition.lacks(EditionRule::Tron);
+        let lacks_paths = !receiving_paths.is_empty() && edition.lacks(EditionRule::OwnAddresses);
+        if lacks_tron || lacks_paths {
             return Err(ChainError::NeedsEditionThree);
         }
         if edition < family.spec().since {

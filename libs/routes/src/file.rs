@@ -10,9 +10,9 @@ use crate::template::{Format, Template};
 use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::time::Duration;
-use tally_domain::Edition;
 use tally_domain::ids::BadName;
 use tally_domain::time::parse_duration_ms;
+use tally_domain::{Edition, EditionRule};
 use toml::Spanned;
 
 /// The longest wait for a response. A waiting request holds one of the processor's slots and a caller's connection.
@@ -85,7 +85,9 @@ pub fn parse_routes<'a>(
     let mut routes: Vec<Route> = Vec::new();
     for row in &file.route {
         let route = row.read(template(row.body.get_ref()), edition)?;
-        if let Some(what) = row.feature_of_edition_four(&route).filter(|_| edition < Edition::Four) {
+        if let Some(what) =
+            row.feature_of_edition_four(&route).filter(|_| edition.lacks(EditionRule::MoreRouteFeatures))
+        {
             return Err(BadRoute::of(&row.name, needs_edition_four(what)));
         }
         if routes.iter().any(|other| other.name == route.name) {

@@ -5,7 +5,7 @@ use crate::error::{BadValue, RenderError, needs_edition_four};
 use crate::params::{AMOUNT, CURRENCY, IDEMPOTENCY_KEY, Kind, Params};
 use std::borrow::Cow;
 use std::fmt;
-use tally_domain::Edition;
+use tally_domain::{Edition, EditionRule};
 
 const NOT_WHOLE: &str = "a placeholder must be a whole value, such as `{{card.number}}`, with no other text; if this \
                          is fixed text, write it as `{{'TEXT'}}`";
@@ -89,7 +89,7 @@ pub(crate) struct Filling<'a> {
 impl Placeholder {
     /// Reads a value of a template. Returns `None` for fixed text, and a message for a mistake.
     pub(crate) fn parse(text: &str, params: &Params, edition: Edition) -> Result<Option<Self>, String> {
-        let is_old = edition < Edition::Four;
+        let is_old = edition.lacks(EditionRule::MoreRouteFeatures);
         if !text.contains("{{") {
             return match is_old {
                 true if text.contains("}}") => Err(needs_edition_four("`}}` outside a placeholder")),

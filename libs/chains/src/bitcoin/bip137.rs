@@ -11,7 +11,7 @@ use bitcoin::consensus::serialize;
 use bitcoin::{Address, ScriptBuf};
 use k256::ecdsa::{RecoveryId, Signature, VerifyingKey};
 use tally_domain::facts::{AddressProof, Facts};
-use tally_domain::{ChainFamily, Digest, Edition, ExactNetwork, Scheme};
+use tally_domain::{ChainFamily, Digest, Edition, EditionRule, ExactNetwork, Scheme};
 
 /// The prefix of every signed message, which begins with its own length.
 const PREFIX: &[u8] = b"\x18Bitcoin Signed Message:\n";
@@ -43,7 +43,7 @@ pub fn digest(message: &[u8]) -> Digest {
 
 /// Decodes a message. [`Decoded::with_signer_facts`] adds the addresses.
 pub(crate) fn decode(edition: Edition, chain: &str, content: &[u8]) -> Result<Decoded, ChainError> {
-    if edition < Edition::Three {
+    if edition.lacks(EditionRule::Bip137Messages) {
         return Err(ChainError::NeedsEditionThree);
     }
     let network = ExactNetwork::of_chain(chain).filter(|network| network.family() == ChainFamily::Bitcoin);

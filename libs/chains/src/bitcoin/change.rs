@@ -16,7 +16,7 @@ use super::receivers::Receivers;
 use super::remark::Remark;
 use bitcoin::Script;
 use std::collections::BTreeMap;
-use tally_domain::{DerivationPath, Edition, Phrase, Reason, Scheme, phrase};
+use tally_domain::{DerivationPath, Edition, EditionRule, Phrase, Reason, Scheme, phrase};
 
 /// An input, with the path of our child key that signs it. If several of our keys sign it, this is the first one's
 /// path.
@@ -127,17 +127,17 @@ impl<'c, 'a, 'w> ChangeDetector<'c, 'a, 'w> {
     /// Classifies an output that pays one of our keys alone. `is_reused` means that an input has the same address.
     fn single_key(&self, path: &DerivationPath, kind: AddressType, is_reused: bool) -> Result<Classified, PsbtFault> {
         let wallet = self.keys.wallet;
-        let is_new_edition = self.edition >= Edition::Three;
+        let has_own_addresses = self.edition.has(EditionRule::OwnAddresses);
         let owned = || path.clone();
         let account = || wallet.account.clone();
         let Some(steps) = path.steps().strip_prefix(wallet.account.steps()) else {
             let remark = Remark::OtherAccount { path: owned(), account: account() };
-            return Ok((Destination::Payment(is_new_edition.then(owned)), Some(remark)));
+            return Ok((Destination::Payment(has_own_addresses.then(owned)), Some(remark)));
         };
-        let is_only_key = is_new_edition && wallet.chain_code.is_none();
+        let is_only_key = has_own_addresses && wallet.chain_code.is_none();
         let is_scanned = wallet.is_scanned_by_wallets(path) || steps.is_empty() && (is_reused || is_only_key);
         let spends_multisig = self.spent_types.contains(&None);
-        match (is_scanned, is_new_edition) {
+        match (is_scanned, has_own_addresses) {
             (false, true) => Ok((Destination::Unscanned(owned()), None)),
             (false, false) => Err(PsbtFault::LostChange { path: owned(), account: account() }),
             _ if self.spent_types.contains(&Some(kind)) => Ok((Destination::Change(owned()), None)),
@@ -160,7 +160,7 @@ impl<'c, 'a, 'w> ChangeDetector<'c, 'a, 'w> {
         let wallet = self.keys.wallet;
         let is_scanned = wallet.is_scanned_by_wallets(&path);
         let has_branch_and_index = matches!(path.steps().strip_prefix(wallet.account.steps()), Some([_, _]));
-        if !has_branch_and_index || !is_scanned && self.edition < Edition::Three {
+        if !has_branch_and_index || !is_scanned && self.edition.lacks(EditionRule::OwnAddresses) {
             return Ok(payment(Some(Remark::UnscannedMultisig { path, account: wallet.account.clone() })));
         }
         Ok(match self.multisig.mismatch(&mut self.keys, multisig, &path)? {

@@ -14,7 +14,7 @@ use bitcoin::hashes::Hash as _;
 use bitcoin::secp256k1::{Message, PublicKey, Secp256k1, ecdsa};
 use bitcoin::sighash::{Prevouts, SighashCache};
 use bitcoin::{EcdsaSighashType, Script, TapSighashType, Transaction, TxOut};
-use tally_domain::{Digest, Edition};
+use tally_domain::{Digest, Edition, EditionRule};
 
 /// The `SIGHASH_ALL` byte that is appended to a signature.
 pub(super) const SIGHASH_ALL: u8 = 1;
@@ -61,7 +61,7 @@ pub(super) fn read<'a>(
     let spent: Vec<_> = prevouts.iter().map(|prevout| &prevout.output).collect();
     let mut hashes = Sighashes { cache: SighashCache::new(&psbt.tx), spent: &spent };
     let read_one = |(index, (map, prevout)): (usize, (&Map<'a>, &Prevout))| {
-        if prevout.is_anchor() && edition >= Edition::Three {
+        if prevout.is_anchor() && edition.has(EditionRule::BitcoinAnchors) {
             return Ok(None);
         }
         hashes.coin(index, map, &prevout.output).map(Some).map_err(|fault| {

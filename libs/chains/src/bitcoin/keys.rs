@@ -12,7 +12,7 @@ use bitcoin::NetworkKind;
 use bitcoin::bip32::{ChainCode, ChildNumber, Fingerprint, Xpub};
 use bitcoin::secp256k1::{PublicKey, Secp256k1, VerifyOnly};
 use std::collections::BTreeMap;
-use tally_domain::{DerivationPath, Edition};
+use tally_domain::{DerivationPath, Edition, EditionRule};
 
 /// First index of hardened steps.
 const HARDENED: u32 = 1 << 31;
@@ -79,7 +79,7 @@ pub(super) struct KeyDeriver<'w> {
 
 impl<'w> KeyDeriver<'w> {
     pub(super) fn new(wallet: &'w Wallet, edition: Edition) -> Option<Self> {
-        let steps_max = if edition < Edition::Three { EDITION_TWO_STEPS_MAX } else { STEPS_MAX };
+        let steps_max = if edition.lacks(EditionRule::LargeSweeps) { EDITION_TWO_STEPS_MAX } else { STEPS_MAX };
         let secp = Secp256k1::verification_only();
         let children = BTreeMap::new();
         Some(Self { wallet, secp, root: root(wallet)?, children, steps_max })

@@ -10,7 +10,7 @@ use super::psbt::Psbt;
 use bitcoin::consensus::deserialize;
 use bitcoin::transaction::Version;
 use bitcoin::{Amount, OutPoint, Script, ScriptBuf, Transaction, TxOut};
-use tally_domain::{Edition, Reason, phrase};
+use tally_domain::{Edition, EditionRule, Reason, phrase};
 
 /// The output that an input spends.
 pub struct Prevout {
@@ -43,7 +43,7 @@ pub(super) fn is_final(map: &Map<'_>) -> bool {
 
 /// Whether the input spends an anchor. An input that cannot be read does not.
 pub(super) fn spends_anchor(map: &Map<'_>, outpoint: OutPoint) -> bool {
-    read_one(Edition::Three, map, outpoint).is_ok_and(|prevout| prevout.is_anchor())
+    read_one(EditionRule::BitcoinAnchors.since(), map, outpoint).is_ok_and(|prevout| prevout.is_anchor())
 }
 
 /// The outputs that all inputs spend, in order.
@@ -67,7 +67,7 @@ fn read_one(edition: Edition, map: &Map<'_>, outpoint: OutPoint) -> Result<Prevo
         && matches!(map.get(input::FINAL_SCRIPTWITNESS), None | Some([] | [0]));
     match (is_final(map), is_anchor && is_empty) {
         (true, false) => return Err(PsbtFault::Final),
-        (true, true) if edition < Edition::Three => return Err(PsbtFault::anchor_input()),
+        (true, true) if edition.lacks(EditionRule::BitcoinAnchors) => return Err(PsbtFault::anchor_input()),
         _ => {}
     }
     let (prevout, has_real_parent) = found?;
@@ -75,7 +75,7 @@ fn read_one(edition: Edition, map: &Map<'_>, outpoint: OutPoint) -> Result<Prevo
         // BIP-322 spends a zero-value coin. If that were allowed, a signed message could pass as a transaction that
         // moves nothing. Its coin is not an anchor, and comes from a virtual transaction that spends nothing.
         Amount::ZERO if !is_anchor && !has_real_parent => Err(PsbtFault::Amount),
-        Amount::ZERO if edition < Edition::Three => Err(PsbtFault::NeedsEditionThree {
+        Amount::ZERO if edition.lacks(EditionRule::BitcoinAnchors) => Err(PsbtFault::NeedsEditionThree {
             what: phrase!("psbt.empty_input", "spending an anchor or another output of zero value"),
             reason: Reason::TxUnparseable,
         }),

@@ -19,7 +19,7 @@ use bitcoin::{
     Amount, EcdsaSighashType, OutPoint, ScriptBuf, Sequence, TapSighashType, Transaction, TxIn, TxOut, Witness,
 };
 use tally_domain::facts::{AddressProof, Facts};
-use tally_domain::{Digest, Edition, ExactNetwork};
+use tally_domain::{Digest, EditionRule, ExactNetwork};
 
 const TAG: &str = "BIP0322-signed-message";
 
@@ -28,7 +28,7 @@ pub(crate) fn decode(wallet: &Wallet, network: ExactNetwork, content: &[u8]) -> 
     let key = child(wallet, &wallet.account).ok_or(ChainError::PublicKey)?;
     let digest = digest(kind.script(&key), content).ok_or(ChainError::PublicKey)?;
     let address = address(&key.serialize(), kind, network)?;
-    let message = message::facts(Edition::Two, content);
+    let message = message::facts(EditionRule::DisguisedJsonTransactions.since(), content);
     let facts = Facts::AddressProof(AddressProof { network, address, message, is_bip137: false });
     Ok(Decoded { facts, jobs: ToSign::Digest(digest).into(), account_nonce: None })
 }

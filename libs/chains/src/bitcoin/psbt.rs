@@ -9,8 +9,8 @@ use bitcoin::consensus::deserialize;
 use bitcoin::transaction::Version;
 use bitcoin::{Amount, OutPoint, ScriptBuf, Sequence, Transaction, TxIn, TxOut};
 use std::collections::BTreeSet;
-use tally_domain::Edition;
 use tally_domain::signatures::SIGNATURES_MAX;
+use tally_domain::{Edition, EditionRule};
 
 /// Maximum PSBT size: 500 inputs, each with a previous transaction of 30 KB, such as an exchange's batch of 950
 /// withdrawals. Together with a request's receiving paths, it fits the limit on detached content.
@@ -46,7 +46,7 @@ impl<'a> Psbt<'a> {
         if content.len() > PSBT_MAX_BYTES {
             return Err(PsbtFault::TooLarge.into());
         }
-        if edition < Edition::Three && content.len() > EDITION_TWO_MAX_BYTES {
+        if edition.lacks(EditionRule::LargeSweeps) && content.len() > EDITION_TWO_MAX_BYTES {
             return Err(PsbtFault::TooLargeForEdition.into());
         }
         let mut reader = Reader::new(content)?;
@@ -76,7 +76,7 @@ impl<'a> Psbt<'a> {
         let tx = unsigned.map_or_else(|| from_v2_fields(&global, &inputs, &outputs), Ok)?;
         check(&tx)?;
         // Version 2 has no field whose length bounds the transaction.
-        if edition >= Edition::Three && tx.weight().to_wu() > WEIGHT_MAX {
+        if edition.has(EditionRule::LargeSweeps) && tx.weight().to_wu() > WEIGHT_MAX {
             return Err(PsbtFault::TooHeavyUnsigned.into());
         }
         Ok(Self { global, inputs, outputs, tx })
@@ -125,7 +125,9 @@ fn count(map: &Map<'_>, kind: u8) -> Result<usize, PsbtFault> {
 fn check_input_count(edition: Edition, count: usize) -> Result<(), PsbtFault> {
     match count {
         _ if count > INPUTS_MAX => Err(PsbtFault::TooManyInputs { count }),
-        _ if count > SIGNATURES_MAX && edition < Edition::Three => Err(PsbtFault::TooManyInputsForEdition { count }),
+        _ if count > SIGNATURES_MAX && edition.lacks(EditionRule::LargeSweeps) => {
+            Err(PsbtFault::TooManyInputsForEdition { count })
+        }
         _ => Ok(()),
     }
 }

@@ -8,7 +8,7 @@ use crate::chain::Context;
 use bitcoin::{Script, ScriptBuf};
 use std::collections::{BTreeMap, HashSet};
 use tally_domain::facts::SpendFacts;
-use tally_domain::{DerivationPath, Edition};
+use tally_domain::{DerivationPath, EditionRule};
 
 /// The key's own scripts that are known without reading the PSBT.
 pub(super) struct Receivers<'a> {
@@ -22,7 +22,7 @@ impl<'a> Receivers<'a> {
         let wallet = context.wallet;
         let is_hsm = context.wallet.chain_code.is_none();
         // The addresses of an HSM key have no path that a wallet could state.
-        let only_key = (is_hsm && context.edition >= Edition::Three).then_some(&wallet.account);
+        let only_key = (is_hsm && context.edition.has(EditionRule::OwnAddresses)).then_some(&wallet.account);
         let mut scripts = BTreeMap::new();
         for path in context.receiving_paths.iter().chain(only_key) {
             let key = keys.derive_own(path.steps()).map_err(BadPsbt::from)?;

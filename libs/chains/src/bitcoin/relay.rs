@@ -12,7 +12,7 @@ use super::prevout::Prevout;
 use super::psbt::{Psbt, WEIGHT_MAX};
 use bitcoin::transaction::Version;
 use bitcoin::{Transaction, TxIn, TxOut};
-use tally_domain::{Edition, Phrase, Reason, phrase};
+use tally_domain::{Edition, EditionRule, Phrase, Reason, phrase};
 
 /// The maximum length of a DER-encoded low-s ECDSA signature, including its sighash type byte.
 const ECDSA_BYTES: usize = 72;
@@ -35,7 +35,7 @@ pub(super) const BASE_BYTES_MIN: usize = 65;
 /// maximum length.
 pub(super) fn virtual_bytes(edition: Edition, psbt: &Psbt<'_>, prevouts: &[Prevout]) -> Result<u64, BadPsbt> {
     let tx = with_placeholder_signatures(psbt, prevouts)?;
-    if edition < Edition::Three {
+    if edition.lacks(EditionRule::BitcoinAnchors) {
         return Ok(check_weight(&tx, WEIGHT_MAX, phrase!("psbt.transaction", "a transaction"))?);
     }
     if tx.base_size() < BASE_BYTES_MIN {
@@ -124,7 +124,7 @@ impl DustCheck {
         if self.fee > 0 || std::mem::replace(&mut self.has_dust, true) {
             return Err(PsbtFault::Dust { amount, min });
         }
-        if self.edition < Edition::Three {
+        if self.edition.lacks(EditionRule::BitcoinAnchors) {
             let what = phrase!("psbt.free_dust", "an anchor or other dust in a transaction that pays no fee");
             return Err(PsbtFault::NeedsEditionThree { what, reason: Reason::TxUnsafe });
         }

@@ -20,7 +20,7 @@ use bitcoin::script::Instruction;
 use bitcoin::{Address, Script, TxOut};
 use tally_domain::facts::{AssetRef, Facts, OpaqueFacts, Paths, Payee, Payout, SpendFacts, SpendTerms};
 use tally_domain::signatures::signatures_max;
-use tally_domain::{Edition, Scheme};
+use tally_domain::{EditionRule, Scheme};
 
 pub(crate) fn decode(context: Context<'_>, content: &[u8]) -> Result<Decoded, ChainError> {
     let Context { edition, wallet, network, .. } = context;
@@ -30,7 +30,7 @@ pub(crate) fn decode(context: Context<'_>, content: &[u8]) -> Result<Decoded, Ch
     // The signature hash of each legacy input covers the whole transaction, so its size must bound that work. Edition 2
     // bounds it by the number of inputs, and reports other faults first.
     let virtual_bytes = match relay::virtual_bytes(edition, &psbt, &prevouts) {
-        Err(bad) if edition >= Edition::Three => return Err(bad.into()),
+        Err(bad) if edition.has(EditionRule::LargeSweeps) => return Err(bad.into()),
         checked => checked,
     };
     let coins = coin::read(edition, &psbt, &prevouts)?;

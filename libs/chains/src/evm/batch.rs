@@ -17,7 +17,7 @@ use super::{amount, attributed_effects, fee_max, lower_hex};
 use alloy_primitives::{Address, U256};
 use alloy_sol_types::SolCall;
 use alloy_sol_types::abi::{Token as _, decode_sequence};
-use tally_domain::Edition;
+use tally_domain::EditionRule;
 use tally_domain::facts::{
     Amount, AssetRef, BATCH_PAYMENTS_MAX, Batch, BatchContract, BatchKind, TRANSFER, TransactionFacts,
     split_attribution,
@@ -115,7 +115,8 @@ impl<'a> Reader<'a> {
             return result;
         }
         let Call { to, value, input, .. } = call;
-        let (effects, codes) = attributed_effects(Edition::Three, &CommonFields::of_call(to, value, input))?;
+        let (effects, codes) =
+            attributed_effects(EditionRule::BatchPayouts.since(), &CommonFields::of_call(to, value, input))?;
         self.attribute(codes);
         self.calls.push(effects);
         Ok(())

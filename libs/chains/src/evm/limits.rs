@@ -2,7 +2,7 @@
 
 use super::unsigned::UnsignedTransaction;
 use crate::ChainError;
-use tally_domain::{Edition, PayloadKind};
+use tally_domain::{Edition, EditionRule, PayloadKind};
 
 /// The largest signed transaction that nodes of the chain relay (geth's `txMaxSize`).
 pub(crate) const SIGNED_MAX_BYTES: usize = 128 * 1024;
@@ -20,7 +20,7 @@ const CAPPED_CHAINS: [u64; 6] = [1, 10, 56, 8453, 84_532, 11_155_420];
 
 /// Refuses an EVM transaction whose gas limit its chain does not accept.
 pub(crate) fn check_gas_limit(edition: Edition, kind: PayloadKind, content: &[u8]) -> Result<(), ChainError> {
-    if edition < Edition::Three || kind != PayloadKind::EvmTransaction {
+    if edition.lacks(EditionRule::GasLimitCaps) || kind != PayloadKind::EvmTransaction {
         return Ok(());
     }
     let tx = UnsignedTransaction::parse(content)?;

@@ -10,7 +10,7 @@ use super::terms::Terms;
 use super::tree::Element;
 use super::value::{self, Decimal};
 use tally_domain::facts::{Amount, CreditTransfer, PaymentBlock, PaymentFacts};
-use tally_domain::{Currency, Edition, phrase};
+use tally_domain::{Currency, EditionRule, phrase};
 
 /// Maximum number of transfers in a file. The approval text has one line per transfer, and should fit the default gRPC
 /// client limit of 4 MiB.
@@ -253,7 +253,7 @@ impl Reader {
         let (currency, amount) = value::amount(element)?;
         self.running.check_currency(currency, element)?;
         self.running.count += 1;
-        if self.edition < Edition::Two && self.running.count > FIRST_EDITION_TRANSFERS_MAX {
+        if self.edition.lacks(EditionRule::DetachedFiles) && self.running.count > FIRST_EDITION_TRANSFERS_MAX {
             return Err(element.fault(Fault::TransfersNeedEdition));
         }
         if self.running.count > TRANSFERS_MAX as u64 {

@@ -5,7 +5,7 @@ use super::fields::Fields;
 use super::pain001::Version;
 use super::tree::Element;
 use super::value;
-use tally_domain::{Account, Agent, Currency, Edition, phrase};
+use tally_domain::{Account, Agent, Currency, Edition, EditionRule, phrase};
 
 /// Longest code of a clearing system (`ExternalClearingSystemIdentification1Code`).
 const SYSTEM_MAX_CHARS: usize = 5;
@@ -45,7 +45,7 @@ pub(super) fn account(
             Some(iban) => value::iban(&iban, edition),
             None => other_account(edition, id.required("Othr")?, bank),
         })?;
-        let normalise = edition >= Edition::Two;
+        let normalise = edition.has(EditionRule::CanonicalBankAccounts);
         Ok((if normalise { parsed.canonical() } else { parsed }, currency))
     })
 }
@@ -103,7 +103,7 @@ fn clearing(edition: Edition, element: Element<'_>, bic: Option<&Agent>) -> Resu
         };
         let system = clearing.optional("ClrSysId")?.map(|e| Fields::read(e, code)).transpose()?;
         let member = clearing.required("MmbId")?;
-        if edition >= Edition::Two {
+        if edition.has(EditionRule::CanonicalBankAccounts) {
             let read = |given: &str| Agent::normalized_clearing(system.as_deref(), bic, &without_spaces(given));
             return read(value::text_only(&member)?).map_err(|form| value::invalid(&member, form));
         }
@@ -116,7 +116,7 @@ fn clearing(edition: Edition, element: Element<'_>, bic: Option<&Agent>) -> Resu
 }
 
 fn system_code(edition: Edition, element: &Element<'_>) -> Result<String, BadPayment> {
-    if edition < Edition::Four {
+    if edition.lacks(EditionRule::StrictPaymentFiles) {
         return value::code(element, SYSTEM_MAX_CHARS);
     }
     value::one_of(
@@ -150,7 +150,7 @@ fn other_account(edition: Edition, element: Element<'_>, bank: Option<&Agent>) -
             })
         });
         let id = other.required("Id")?;
-        if edition >= Edition::Two
+        if edition.has(EditionRule::CanonicalBankAccounts)
             && let Some(iban) = value::iban_in_other_id(&id)?
         {
             return Ok(iban);

@@ -5,7 +5,7 @@ use super::fields::{reject_attributes, unsupported_attribute};
 use super::tree::Element;
 use super::xml::SPACE;
 use tally_domain::account::{BadIban, HiddenChar};
-use tally_domain::{Account, Currency, Edition, Phrase, phrase};
+use tally_domain::{Account, Currency, Edition, EditionRule, Phrase, phrase};
 use time::Month;
 
 /// Maximum digits in an amount or control sum (ISO 20022 `DecimalNumber` and amounts).
@@ -108,7 +108,7 @@ pub(super) fn one_of(element: &Element<'_>, codes: &[&str], want: Phrase) -> Res
 /// An account by its IBAN. Bundle edition 1 does not check the country code or the country's IBAN length.
 pub(super) fn iban(element: &Element<'_>, edition: Edition) -> Result<Account, BadPayment> {
     let given = text_only(element)?;
-    let edition_one = Account::iban(given).filter(|_| edition == Edition::One);
+    let edition_one = Account::iban(given).filter(|_| edition.lacks(EditionRule::CanonicalBankAccounts));
     let invalid = |why| element.fault(Fault::Iban { given: excerpt(given), why });
     edition_one.map_or_else(|| Account::registered_iban(given).map_err(invalid), Ok)
 }

@@ -3,7 +3,7 @@
 use serde::Deserializer as _;
 use serde::de::{IgnoredAny, MapAccess, Visitor};
 use std::fmt;
-use tally_domain::{Coded, Edition, Phrase, phrase, text};
+use tally_domain::{Coded, Edition, EditionRule, Phrase, phrase, text};
 
 /// Contracts such as Safe treat a message of this length as a digest signed with `eth_sign`, and some chains treat it
 /// as a transaction digest. A brute-force search can find a digest that looks like text.
@@ -68,7 +68,8 @@ pub fn not_readable(edition: Edition, content: &[u8]) -> Option<NotReadable> {
         let control = NotReadable::Control { at: at + 1, code: hidden.into() };
         return Some(if wide { NotReadable::Wide } else { control });
     }
-    let chains = (edition >= Edition::Two).then(|| detect_transaction_chain(message)).flatten()?;
+    let chains =
+        edition.has(EditionRule::DisguisedJsonTransactions).then(|| detect_transaction_chain(message)).flatten()?;
     Some(NotReadable::Transaction { chains })
 }
 

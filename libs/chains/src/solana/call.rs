@@ -5,7 +5,7 @@ use super::address::{
     ASSOCIATED_TOKEN, COMPUTE_BUDGET, MEMO, MEMO_V1, MEMO_V1_OF_EDITION_TWO, MEMO_V4, SYSTEM, TOKEN, TOKEN_2022,
 };
 use super::message::{Instruction, Key};
-use tally_domain::Edition;
+use tally_domain::{Edition, EditionRule};
 
 /// The effect of an instruction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -91,13 +91,12 @@ impl Call<'_> {
 pub(super) fn read<'a>(edition: Edition, instruction: &Instruction<'a>, accounts: &[Key]) -> Option<Call<'a>> {
     let program = *instruction.program;
     let data = instruction.data;
-    let is_third = edition >= Edition::Three;
-    let is_token_program = |program: Key| program == TOKEN || (is_third && program == TOKEN_2022);
+    let has_more_instructions = edition.has(EditionRule::MoreSolanaInstructions);
+    let is_token_program = |program: Key| program == TOKEN || (has_more_instructions && program == TOKEN_2022);
     match program {
         SYSTEM => system(accounts, data),
-        _ if is_token_program(program) => {
-            token(program, accounts, data).filter(|call| is_third || matches!(call, Call::TransferTokens(_)))
-        }
+        _ if is_token_program(program) => token(program, accounts, data)
+            .filter(|call| has_more_instructions || matches!(call, Call::TransferTokens(_))),
         ASSOCIATED_TOKEN => match (accounts, data) {
             (&[by, account, owner, mint, SYSTEM, program, ..], [] | [0 | 1]) if is_token_program(program) => {
                 Some(Call::CreateTokenAccount { by, account, owner, mint, program })
@@ -106,8 +105,8 @@ pub(super) fn read<'a>(edition: Edition, instruction: &Instruction<'a>, accounts
         },
         COMPUTE_BUDGET => budget(data),
         MEMO => Some(Call::Memo(data)),
-        MEMO_V1 | MEMO_V4 if is_third => Some(Call::Memo(data)),
-        MEMO_V1_OF_EDITION_TWO if !is_third => Some(Call::Memo(data)),
+        MEMO_V1 | MEMO_V4 if has_more_instructions => Some(Call::Memo(data)),
+        MEMO_V1_OF_EDITION_TWO if !has_more_instructions => Some(Call::Memo(data)),
         _ => None,
     }
 }

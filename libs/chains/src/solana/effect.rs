@@ -12,7 +12,7 @@ use super::message::{Instruction, Key, Message};
 use super::names::{self, Named, STAKE_AUTHORITIES, TOKEN_AUTHORITIES, UNKNOWN, VOTE_AUTHORITIES, nth};
 use super::owners::OwnAddresses;
 use control::{Control, Holder, INITIALIZERS};
-use tally_domain::Edition;
+use tally_domain::{Edition, EditionRule};
 
 /// An instruction's name for rules, and its description for approvers.
 pub(super) struct Effect {
@@ -45,7 +45,7 @@ pub(super) fn of(
     };
     let reader =
         Reader { edition, message, own, index, accounts: message.accounts_of(instruction).collect(), arguments };
-    if edition >= Edition::Four
+    if edition.has(EditionRule::SolanaAccountControl)
         && let Some(Control { account, holders }) = reader.control(instruction.program, name)
     {
         let variant = holders.iter().find_map(|holder| reader.unless_ours(holder.key, holder.role.variant()));
@@ -77,7 +77,9 @@ impl Reader<'_> {
             "Transfer" => (None, self.sends(self.account(1))),
             "WithdrawNonceAccount" => self.withdrawal(),
             "CreateAccount" => self.creation(self.account(1), Some(0)),
-            "CreateAccountAllowPrefund" if self.edition >= Edition::Four => self.creation(self.account(0), Some(0)),
+            "CreateAccountAllowPrefund" if self.edition.has(EditionRule::SolanaAccountControl) => {
+                self.creation(self.account(0), Some(0))
+            }
             // The base key and the length-prefixed seed come first.
             "CreateAccountWithSeed" => {
                 let at = self.number(32).and_then(|length| usize::try_from(length).ok()?.checked_add(40));
@@ -170,7 +172,7 @@ impl Reader<'_> {
         let initializes = |one: &Instruction<'_>| {
             let is_for_account = account.is_some() && self.message.accounts_of(one).next() == Some(account);
             let name = names::named(one).map_or(UNKNOWN, |named| named.name);
-            let is_initializer = if self.edition >= Edition::Four {
+            let is_initializer = if self.edition.has(EditionRule::SolanaAccountControl) {
                 INITIALIZERS.contains(&name)
             } else {
                 name.starts_with("Initialize")

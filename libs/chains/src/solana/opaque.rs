@@ -8,7 +8,7 @@ use super::message::{Instruction, Key, Message};
 use super::names;
 use super::owners::OwnAddresses;
 use crate::chain::Context;
-use tally_domain::Edition;
+use tally_domain::EditionRule;
 use tally_domain::facts::{Expiry, OpaqueFacts};
 
 /// The most sentences about accounts and amounts in a description. It is also part of a denial's metadata, which
@@ -23,7 +23,7 @@ pub(super) fn facts(
 ) -> OpaqueFacts {
     let describe = |(index, instruction)| effect::of(context.edition, message, own, index, instruction);
     let effects: Vec<_> = message.instructions.iter().enumerate().map(describe).collect();
-    let (program, description, expiry) = if context.edition >= Edition::Three {
+    let (program, description, expiry) = if context.edition.has(EditionRule::OpaqueInstructions) {
         let has_nonce = message.has_durable_nonce();
         let expiry = if has_nonce { Expiry::Never } else { Expiry::Blockhash };
         (only_program(message, usize::from(has_nonce)), description(message, &effects, cause), expiry)

@@ -10,7 +10,7 @@ use super::message::{Key, Message};
 use crate::chain::Context;
 use crate::{ChainError, Wallet};
 use std::collections::{BTreeMap, BTreeSet};
-use tally_domain::{DerivationPath, Edition};
+use tally_domain::{DerivationPath, Edition, EditionRule};
 
 /// The key's own addresses that a request names: our signers, and those at its receiving paths.
 pub(super) struct OwnAddresses<'a> {
@@ -97,7 +97,7 @@ impl TokenAccount {
     /// Whether SOL at this address is wrapped. An account can exist only under the program that owns its mint, so SOL
     /// at the address for the other program is lost.
     pub(super) fn wraps_sol(&self, edition: Edition) -> bool {
-        if edition >= Edition::Four {
+        if edition.has(EditionRule::SolanaAccountControl) {
             matches!((self.mint, self.program), (WRAPPED_SOL, TOKEN) | (WRAPPED_SOL_2022, TOKEN_2022))
         } else {
             self.mint == WRAPPED_SOL
@@ -120,7 +120,7 @@ impl TokenAccounts {
         named_mints: &[Key],
     ) -> Result<Self, Undecoded> {
         let mut mints: BTreeSet<_> = named_mints.iter().map(|mint| (*mint, TOKEN)).collect();
-        if edition >= Edition::Three {
+        if edition.has(EditionRule::MoreSolanaInstructions) {
             mints.insert((WRAPPED_SOL, TOKEN));
             if message.accounts.contains(&TOKEN_2022) {
                 mints.extend(named_mints.iter().map(|mint| (*mint, TOKEN_2022)));

@@ -11,7 +11,7 @@ use super::owners::{OwnAddresses, TokenAccounts};
 use crate::chain::Context;
 use crate::wallet::memo;
 use std::collections::BTreeSet;
-use tally_domain::Edition;
+use tally_domain::EditionRule;
 use tally_domain::facts::{
     AssetRef, CLOSE_ACCOUNT, CREATE_ACCOUNT, CREATE_NONCE_ACCOUNT, DurableNonce, Paths, Payee, Payout, SpendFacts,
     SpendTerms, TRANSFER,
@@ -94,8 +94,8 @@ impl Payments<'_> {
         self.own.check_receivers(|receiver| credited.contains(receiver))
     }
 
-    fn is_edition_three(&self) -> bool {
-        self.context.edition >= Edition::Three
+    fn has_more_instructions(&self) -> bool {
+        self.context.edition.has(EditionRule::MoreSolanaInstructions)
     }
 
     /// Adds an instruction of another party. From edition 3, `privileges` has checked that it cannot act for us.
@@ -103,8 +103,9 @@ impl Payments<'_> {
         let party = address(by);
         match call {
             Call::CreateTokenAccount { account, .. }
-                if !self.is_edition_three() || !self.own.pays_fee(self.message) || self.is_paid_by_us(account) => {}
-            _ if !self.is_edition_three() => {
+                if !self.has_more_instructions() || !self.own.pays_fee(self.message) || self.is_paid_by_us(account) => {
+            }
+            _ if !self.has_more_instructions() => {
                 let why = format!("it moves what {party} commands, which is none of the paths that sign (--signer)");
                 return Err(Undecoded::opaque(why));
             }
@@ -138,7 +139,7 @@ impl Payments<'_> {
                 return Err(Undecoded::opaque("it advances a nonce, but not in its first instruction"));
             }
             Call::TransferTokens(transfer) => self.add_token_transfer(effects, &transfer)?,
-            Call::CreateTokenAccount { account, owner, .. } if !self.is_edition_three() => {
+            Call::CreateTokenAccount { account, owner, .. } if !self.has_more_instructions() => {
                 if self.is_paid_by_us(&account) || self.own.retains(&owner) {
                     effects.rent += TOKEN_ACCOUNT_LAMPORTS;
                 } else {
@@ -178,14 +179,14 @@ impl Payments<'_> {
         let initializes =
             |call: &Call<'_>| matches!(call, Call::InitializeNonce { account: one, .. } if one == account);
         let is_nonce = self.calls.iter().any(initializes);
-        if let Some(path) = self.own.path(account).filter(|_| self.is_edition_three() && !is_nonce) {
+        if let Some(path) = self.own.path(account).filter(|_| self.has_more_instructions() && !is_nonce) {
             return Err(Undecoded::opaque(format!(
                 "it creates an account at this key's address {path}, which others could take over as a nonce account: \
                  fund the address with a transfer"
             )));
         }
         let method = if is_nonce { CREATE_NONCE_ACCOUNT } else { CREATE_ACCOUNT };
-        let from = self.own.signing_path(by).filter(|_| self.is_edition_three()).cloned();
+        let from = self.own.signing_path(by).filter(|_| self.has_more_instructions()).cloned();
         effects.payouts.push(Payout { paths: Paths { from, to: None }, ..sol(method, lamports, account) });
         Ok(())
     }
@@ -213,7 +214,7 @@ impl Payments<'_> {
 
     /// Who gets the SOL that goes to an address. SOL in a wrapped SOL account belongs to the account's owner.
     fn sol_payee(&self, to: &Key) -> (Key, Payee) {
-        if !self.is_edition_three() {
+        if !self.has_more_instructions() {
             return (*to, Payee::Wallet);
         }
         match self.token_accounts.get(to) {
@@ -239,8 +240,8 @@ impl Payments<'_> {
         let is_wallet = payout.payee == Payee::Wallet;
         let is_retained = is_wallet && self.own.retains(to);
         let paths = Paths {
-            from: self.own.signing_path(by).filter(|_| self.is_edition_three()).cloned(),
-            to: self.own.path(to).filter(|_| is_retained || (is_wallet && self.is_edition_three())).cloned(),
+            from: self.own.signing_path(by).filter(|_| self.has_more_instructions()).cloned(),
+            to: self.own.path(to).filter(|_| is_retained || (is_wallet && self.has_more_instructions())).cloned(),
         };
         if is_retained { &mut effects.retained } else { &mut effects.payouts }.push(Payout { paths, ..payout });
     }

@@ -6,7 +6,7 @@ use super::fault::BadSolana;
 use super::message::TRANSACTION_MAX_BYTES;
 use crate::{Assembled, ChainError, Decoded, ProducedSignature, ToSign, Wallet, message};
 use tally_domain::facts::{AddressProof, Facts};
-use tally_domain::{Edition, ExactNetwork};
+use tally_domain::{EditionRule, ExactNetwork};
 
 const SIGNING_DOMAIN: &[u8] = b"\xffsolana offchain";
 
@@ -18,7 +18,7 @@ const PREAMBLE_BYTES: usize = 16 + 1 + 32 + 1 + 1 + 32 + 2;
 
 pub(crate) fn decode(wallet: &Wallet, network: ExactNetwork, content: &[u8]) -> Result<Decoded, ChainError> {
     let key = child(wallet, &wallet.account).ok_or(ChainError::PublicKey)?;
-    let message = message::facts(Edition::Two, content);
+    let message = message::facts(EditionRule::DisguisedJsonTransactions.since(), content);
     let proof = AddressProof { network, address: address(&key), message, is_bip137: false };
     let jobs = ToSign::Message(with_preamble(&key, content)?).into();
     Ok(Decoded { facts: Facts::AddressProof(proof), jobs, account_nonce: None })

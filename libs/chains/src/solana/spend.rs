@@ -11,9 +11,9 @@ use super::transaction::Transaction;
 use super::{opaque, privileges};
 use crate::chain::Context;
 use crate::{ChainError, Decoded, Job, Jobs, ToSign};
-use tally_domain::Edition;
 use tally_domain::facts::{Facts, SpendFacts};
 use tally_domain::solana::SolanaTransaction;
+use tally_domain::{Edition, EditionRule};
 
 pub(crate) fn decode(context: Context<'_>, content: &[u8]) -> Result<Decoded, ChainError> {
     let content = SolanaTransaction::from_bytes(content).map_err(BadSolana::Content)?;
@@ -45,7 +45,7 @@ fn spend_facts(
         return Err(Undecoded::opaque("it sets its compute unit limit or price twice"));
     }
     let token_accounts = TokenAccounts::prove(context.edition, message, &calls, own, payees, mints)?;
-    if context.edition >= Edition::Three {
+    if context.edition.has(EditionRule::MoreSolanaInstructions) {
         privileges::check(message, &calls, own, &token_accounts)?;
     }
     let payments = Payments { context, message, calls: &calls, own, token_accounts: &token_accounts };

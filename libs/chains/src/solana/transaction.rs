@@ -7,7 +7,7 @@ use super::fault::BadSolana;
 use super::message::{Key, Message, SIGNATURE_BYTES, is_v1};
 use crate::{Assembled, ChainError, ProducedSignature};
 use std::collections::BTreeSet;
-use tally_domain::Edition;
+use tally_domain::EditionRule;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::solana::SolanaTransaction;
 
@@ -75,7 +75,11 @@ pub fn expires(content: &[u8]) -> bool {
 pub(super) fn may_expire(content: &[u8]) -> bool {
     holds_for_message(content, |message| {
         let first = message.instructions.first().and_then(|first| {
-            call::read(Edition::Two, first, &message.accounts_of(first).flatten().collect::<Vec<_>>())
+            call::read(
+                EditionRule::BitcoinAndSolana.since(),
+                first,
+                &message.accounts_of(first).flatten().collect::<Vec<_>>(),
+            )
         });
         !matches!(first, Some(Call::AdvanceNonce { .. }))
     })

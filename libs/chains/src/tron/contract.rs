@@ -4,7 +4,7 @@ use super::address::{self, Account, PREFIX};
 use super::opaque::{self, Opaque};
 use super::wire::{Delegate, Parsed, Transfer, Trigger, not_negative, positive};
 use super::{BadTron, types};
-use tally_domain::{Edition, phrase};
+use tally_domain::{Edition, EditionRule, phrase};
 
 /// The selector of the TRC-20 function `transfer(address,uint256)`.
 pub(super) const TRANSFER_SELECTOR: [u8; 4] = [0xa9, 0x05, 0x9c, 0xbb];
@@ -73,7 +73,7 @@ fn loan(edition: Edition, tx: &Parsed) -> Result<Loan, BadTron> {
     if !is_delegation && (lock || lock_period != 0) {
         return Err(BadTron::NotCanonical { message: tx.name.clone() });
     }
-    if edition >= Edition::Four && is_delegation && balance < DELEGATION_MIN_SUN {
+    if edition.has(EditionRule::TronDelegationMinimum) && is_delegation && balance < DELEGATION_MIN_SUN {
         return Err(BadTron::Field { field: "balance", want: phrase!("tron.one_trx", "at least 1000000 (1 TRX)") });
     }
     Ok(Loan {

@@ -7,7 +7,7 @@ use super::wire::{Parsed, Stake, TransferAsset, Trigger, not_negative};
 use super::{BadTron, types};
 use crate::excerpt::excerpt;
 use alloy_primitives::{U256, hex};
-use tally_domain::Edition;
+use tally_domain::{Edition, EditionRule};
 
 const APPROVE_SELECTOR: [u8; 4] = [0x09, 0x5e, 0xa7, 0xb3];
 
@@ -73,7 +73,8 @@ pub(super) fn other(edition: Edition, tx: &Parsed) -> Result<Opaque, BadTron> {
             let to = address::read("to_address", &to_address)?;
             let payee = format_address(&to);
             // A token's ID is a number. Other text is the client's, and could pass for the rest of the description.
-            let token = if edition >= Edition::Four && !asset_name.iter().all(u8::is_ascii_digit) {
+            let token = if edition.has(EditionRule::CompleteApprovalText) && !asset_name.iter().all(u8::is_ascii_digit)
+            {
                 excerpt(&hex::encode_prefixed(&asset_name))
             } else {
                 excerpt(&String::from_utf8_lossy(&asset_name))

@@ -10,7 +10,7 @@ use crate::chain::Context;
 use crate::wallet::memo;
 use crate::{ChainError, Decoded, Job, Jobs, ToSign};
 use tally_domain::facts::{AssetRef, Delegation, Expiry, Facts, OpaqueFacts, Paths, Payout, SpendFacts, SpendTerms};
-use tally_domain::{DerivationPath, Digest, Edition, UnixMillis};
+use tally_domain::{DerivationPath, Digest, EditionRule, UnixMillis};
 
 pub(super) fn decode(context: Context<'_>, content: &[u8]) -> Result<Decoded, ChainError> {
     let tx = Parsed::new(content)?;
@@ -66,7 +66,7 @@ fn facts(context: Context<'_>, tx: &Parsed, fee: u64) -> Result<Facts, ChainErro
 fn opaque_facts(context: Context<'_>, tx: &Parsed, fee: u64, opaque: Opaque) -> OpaqueFacts {
     let Opaque { names, to, description } = opaque;
     let memo = memo_text(tx);
-    let described_memo = memo.as_ref().filter(|_| context.edition < Edition::Four);
+    let described_memo = memo.as_ref().filter(|_| context.edition.lacks(EditionRule::CompleteApprovalText));
     let suffix = described_memo.map(|memo| format!(", with the memo: {memo}")).unwrap_or_default();
     let to = to.as_ref().map(format_address).unwrap_or_default();
     OpaqueFacts {

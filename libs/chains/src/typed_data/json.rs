@@ -5,7 +5,7 @@ use super::fault::BadTypedData;
 use crate::json::{BIGINT, is_exact, number_texts};
 use serde::de::{Deserialize, Deserializer, Error as _, MapAccess, SeqAccess, Visitor};
 use std::collections::BTreeSet;
-use tally_domain::{Coded, Edition, Text, coded};
+use tally_domain::{Coded, Edition, EditionRule, Text, coded};
 
 /// A JSON value.
 #[derive(Debug, Clone, PartialEq)]
@@ -26,13 +26,10 @@ pub(super) enum Json {
 /// Reads a document. serde_json bounds how deep it may be, at 128, so that every walk over it is bounded, too.
 pub(super) fn parse(edition: Edition, content: &[u8]) -> Result<Json, BadTypedData> {
     let json: Json = serde_json::from_slice(content).map_err(|e| BadTypedData::Json { message: e.to_string() })?;
-    Ok(match edition {
-        // Bundle edition 1 accepts every 64-bit integer, even one that a double would round.
-        Edition::One => json,
-        Edition::Two | Edition::Three | Edition::Four => {
-            json.with_source_numbers(&mut number_texts(str::from_utf8(content).unwrap_or_default()))
-        }
-    })
+    if edition.lacks(EditionRule::SafeJsonNumbers) {
+        return Ok(json);
+    }
+    Ok(json.with_source_numbers(&mut number_texts(str::from_utf8(content).unwrap_or_default())))
 }
 
 impl Json {

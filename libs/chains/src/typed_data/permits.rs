@@ -13,8 +13,8 @@ use super::hash::Scalar;
 use super::values::Values;
 use crate::evm::{PERMIT2, allowance_cap, amount, lower_hex};
 use alloy_primitives::Address;
-use tally_domain::Edition;
 use tally_domain::facts::{Allowance, AllowanceCap, Amount, AssetRef};
+use tally_domain::{Edition, EditionRule};
 
 const ERC2612: &str = "Permit(address owner,address spender,uint256 value,uint256 nonce,uint256 deadline)";
 const DAI: &str = "Permit(address holder,address spender,uint256 nonce,uint256 expiry,bool allowed)";
@@ -52,17 +52,15 @@ pub(super) fn allowances(
     values: Values<'_>,
 ) -> Vec<Allowance> {
     let standard_allowances = |domain: &Domain| standard_allowances(domain.contract?, encode_type, values);
-    match edition {
-        Edition::One => domain.chain_id.and_then(|_| standard_allowances(domain)).unwrap_or_default(),
-        Edition::Two | Edition::Three | Edition::Four => {
-            // A permit without a chain is valid on every chain, so its stated amount is not a bound.
-            let chain_id = domain.chain_id.or_else(|| domain.chain_in_salt());
-            let read = chain_id.and_then(|_| {
-                standard_allowances(domain).or_else(|| nft_allowances(domain.contract?, encode_type, values))
-            });
-            read.unwrap_or_else(|| unrecognised_permit(domain, primary_type, values).into_iter().collect())
-        }
+    if edition.lacks(EditionRule::MoreTypedData) {
+        return domain.chain_id.and_then(|_| standard_allowances(domain)).unwrap_or_default();
     }
+
+    // A permit without a chain is valid on every chain, so its stated amount is not a bound.
+    let chain_id = domain.chain_id.or_else(|| domain.chain_in_salt());
+    let read = chain_id
+        .and_then(|_| standard_allowances(domain).or_else(|| nft_allowances(domain.contract?, encode_type, values)));
+    read.unwrap_or_else(|| unrecognised_permit(domain, primary_type, values).into_iter().collect())
 }
 
 /// The unlimited allowance of a message that is called a permit and has a spender, but is none of the known ones.

@@ -5,8 +5,8 @@ use super::values::Values;
 use crate::evm::batch::{Call, multi_send_calls, set_payer};
 use crate::evm::{contract_call_facts, delegated_call, lower_hex};
 use alloy_primitives::{Address, address};
-use tally_domain::Edition;
 use tally_domain::facts::{BATCH_PAYMENTS_MAX, Facts, SafeCall, SafeTransaction};
+use tally_domain::{Edition, EditionRule};
 
 /// Its hash is `SAFE_TX_TYPEHASH` in Safe's contracts from version 1.0 on.
 pub(super) const SAFE_TX: &str = "SafeTx(address to,uint256 value,bytes data,uint8 operation,uint256 safeTxGas,uint256 \
@@ -45,7 +45,7 @@ pub(super) fn transaction(
 ) -> Option<SafeTransaction> {
     let safe = safe.filter(|_| encode_type == SAFE_TX)?;
     let call = signed_call(values)?;
-    let calls_max = if edition >= Edition::Three { BATCH_PAYMENTS_MAX } else { CALLS_MAX };
+    let calls_max = if edition.has(EditionRule::BatchPayouts) { BATCH_PAYMENTS_MAX } else { CALLS_MAX };
     let describe_all = |calls: &[Call<'_>]| {
         // The zero address is ambiguous: it means the Safe itself only from version 1.5 on.
         let is_clear = calls.len() <= calls_max && calls.iter().all(|call| call.to != Address::ZERO);
@@ -59,7 +59,8 @@ pub(super) fn transaction(
 }
 
 fn is_official_multi_send(edition: Edition, contract: Address) -> bool {
-    MULTI_SEND.contains(&contract) || (edition >= Edition::Four && MULTI_SEND_FROM_EDITION_FOUR.contains(&contract))
+    MULTI_SEND.contains(&contract)
+        || (edition.has(EditionRule::ZkSyncMultiSend) && MULTI_SEND_FROM_EDITION_FOUR.contains(&contract))
 }
 
 /// The one call that a `SafeTx` message names.

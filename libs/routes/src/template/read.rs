@@ -6,7 +6,7 @@ use crate::error::BadRoute;
 use crate::json::{Reader, Syntax, Token};
 use crate::params::{AMOUNT, Kind, Params, is_visible};
 use crate::placeholder::{Placeholder, Source};
-use tally_domain::Edition;
+use tally_domain::{Edition, EditionRule};
 
 /// The maximum size of a template, so that an admin can still review it.
 const TEMPLATE_MAX_BYTES: usize = 16 * 1024;
@@ -133,7 +133,7 @@ impl Parser<'_> {
         let last = parts.find(|part| part.contains(char::is_alphabetic)).unwrap_or_default().to_ascii_lowercase();
         let is_url = ["url", "urls", "uri"].iter().any(|end| last.ends_with(end));
         let is_address = names_address(member) || self.path.iter().any(|name| names_address(name));
-        let is_url = is_url || (is_address && self.edition >= Edition::Four);
+        let is_url = is_url || (is_address && self.edition.has(EditionRule::NoFreeUrls));
         match source {
             Source::Number | Source::Cvv | Source::Secret
                 if self.placeholders.iter().any(|other| other.source == *source) =>
