@@ -11,7 +11,7 @@ use tally_domain::approval::{Approval, BadApproval, ExtendedWindow, Verdict};
 use tally_domain::dsse::{Envelope, VerifyingKey};
 use tally_domain::passkey::ApproverKey;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
-use tally_domain::{ApproverName, ClientId, Digest, Edition, RequestId, Tenant, UnixMillis};
+use tally_domain::{ApproverName, ClientId, Digest, EditionRule, RequestId, Tenant, UnixMillis};
 
 /// The maximum validity of an approval (S-2.2 step 4), which bounds how long an approved request can be signed. In an
 /// [`ExtendedWindow`], it applies only to the final approval.
@@ -145,7 +145,7 @@ pub fn check_approval(
     let approver = bundle.groups.approver(&claimed).ok_or(InvalidApproval::UnknownApprover)?;
     let approval = Approval::verify(envelope, &approver.all_keys())?;
     // Nodes of version 0.1 cannot parse a rejection that includes a reason.
-    if bundle.edition() < Edition::Two && !Approval::reason(envelope).is_empty() {
+    if bundle.edition().lacks(EditionRule::RejectionReasons) && !Approval::reason(envelope).is_empty() {
         return Err(InvalidApproval::Reason);
     }
     if operates(bundle, &approval.approver, target.client) {
@@ -170,7 +170,7 @@ fn check_current(
     approval: Approval,
     now: UnixMillis,
 ) -> Result<Approval, InvalidApproval> {
-    if bundle.edition() < Edition::Three && approval.bundle != bundle.digest() {
+    if bundle.edition().lacks(EditionRule::ApprovalsOutliveBundles) && approval.bundle != bundle.digest() {
         return Err(InvalidApproval::OtherBundle);
     }
     if approval.summary_digest != target.summary_digest {

@@ -7,7 +7,7 @@ use crate::{BundleVerifyError, is_restrictive, was_restrictive_in_0_1};
 use std::collections::BTreeSet;
 use tally_domain::passkey::ApproverKey;
 use tally_domain::roster::Roster;
-use tally_domain::{ApproverName, ClientId, Digest, Edition, Intent, UnixMillis};
+use tally_domain::{ApproverName, ClientId, Digest, Edition, EditionRule, Intent, UnixMillis};
 
 /// A bundle that can be compared with its successor. It cannot decide requests, because its lists may not be indexed.
 pub struct AuditBundle(Bundle);
@@ -68,7 +68,8 @@ impl AuditBundle {
     /// written the log.
     pub fn is_restrictive_change_of(&self, predecessor: &Self) -> bool {
         let changes = changes_for_audit(&predecessor.0, &self.0);
-        is_restrictive(&changes) || predecessor.0.edition() < Edition::Three && was_restrictive_in_0_1(&changes)
+        is_restrictive(&changes)
+            || predecessor.0.edition().lacks(EditionRule::MoreTimeLockedChanges) && was_restrictive_in_0_1(&changes)
     }
 }
 

@@ -87,7 +87,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 use tally_domain::facts::{Allowance, Amount, AssetRef};
 use tally_domain::roster::Roster;
-use tally_domain::{Digest, EcdsaEngine, Edition, KeyName, LimitId};
+use tally_domain::{Digest, EcdsaEngine, Edition, EditionRule, KeyName, LimitId};
 use vocabulary::Vocabulary;
 
 /// The zero address in the form that facts use. Nobody has its key.
@@ -299,7 +299,7 @@ impl Bundle {
     /// Whether this revokes the allowance for one NFT (ERC-721, `approve`: "The zero address indicates there is no
     /// approved address"). Edition 1 counts it as an allowance for the zero address.
     pub(crate) fn revokes_nft_allowance(&self, chain: &str, allowance: &Allowance) -> bool {
-        self.edition() >= Edition::Two
+        self.edition().has(EditionRule::NftRevocations)
             && allowance.spender == ZERO_ADDRESS
             && matches!(allowance.asset, AssetRef::Contract(_))
             && self.assets.find(chain, &allowance.asset).is_some_and(|asset| asset.is_nft)

@@ -15,7 +15,7 @@ use tally_domain::facts::{Allowance, Amount, Authorization, Facts, SpendFacts, S
 use tally_domain::limit::NamedBucket;
 use tally_domain::reservation::{authorized_payment, buckets_max, permit_nonce, spent_coin};
 use tally_domain::token::{CardAmount, ForwardFacts};
-use tally_domain::{Account, BucketId, Charge, Digest, Edition, LimitId, Text, coded};
+use tally_domain::{Account, BucketId, Charge, Digest, EditionRule, LimitId, Text, coded};
 
 /// Why a limit can never allow a request, regardless of its remaining budget.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -220,7 +220,9 @@ fn forward<'a>(request: &DecisionRequest<'a>) -> Option<ForwardFacts<'a>> {
 /// Whether a limit is for payments to this address or account.
 pub(crate) fn scope_covers_payee(bundle: &Bundle, scope: &Scope, to: &str) -> bool {
     let is_same_account = |named: &str| Account::parse(named).is_some_and(|account| account.canonical().as_str() == to);
-    let field_matches = |named: &String| named == to || bundle.edition() >= Edition::Two && is_same_account(named);
+    let field_matches = |named: &String| {
+        named == to || bundle.edition().has(EditionRule::CanonicalBankAccounts) && is_same_account(named)
+    };
     let listed =
         |list: &String| is_listed(bundle, list, to) || bundle.vocabulary.has_account(&bundle.entities, list, to);
     scope.to.as_ref().is_none_or(field_matches) && scope.list.as_ref().is_none_or(listed)

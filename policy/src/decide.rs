@@ -33,7 +33,7 @@ use records::{bundle_record, hsm_spec_record, key_record, message_record, raw_re
 use std::cell::OnceCell;
 use tally_domain::facts::{AddressProof, Amount, AssetRef, Facts, OpaqueFacts};
 use tally_domain::{
-    ApproverName, ClientId, Coded, Edition, ExactNetwork, LimitId, Phrase, Reason, Text, UnixMillis, coded, phrase,
+    ApproverName, ClientId, Coded, EditionRule, ExactNetwork, LimitId, Phrase, Reason, Text, UnixMillis, coded, phrase,
 };
 use value::Quantity;
 
@@ -188,7 +188,7 @@ fn is_too_long_to_show(bundle: &Bundle, request: &DecisionRequest<'_>) -> bool {
     else {
         return false;
     };
-    bundle.edition() >= Edition::Two && message.bytes > MESSAGE_DISPLAY_MAX_BYTES
+    bundle.edition().has(EditionRule::MessagesShownWhole) && message.bytes > MESSAGE_DISPLAY_MAX_BYTES
 }
 
 fn by_rules(bundle: &Bundle, request: &DecisionRequest<'_>, approvals: &Approvals, now: UnixMillis) -> Decision {
@@ -384,7 +384,9 @@ impl Evaluator<'_> {
         let reason = if attestation.is_some() { Reason::StatementMissing } else { Reason::PolicyDenied };
         let near = rules.near_misses(&result, &request, entities).into_iter();
         // The nearest rule is logged with the denial, so older editions keep their choice.
-        let is_relevant = |condition: &str| self.bundle.edition() < Edition::Three || !only_selects_keys(condition);
+        let is_relevant = |condition: &str| {
+            self.bundle.edition().lacks(EditionRule::RelevantNearMisses) || !only_selects_keys(condition)
+        };
         let near = near.filter(|(_, condition)| is_relevant(condition)).take(NEAR_MISSES_MAX);
         Decision::Deny(Denial {
             forbidden_by: forbids.iter().map(|rule| rule.id.clone()).collect(),

@@ -44,7 +44,7 @@ use crate::bundle::{
 };
 use protective_rights::ProtectiveRights;
 use std::collections::BTreeSet;
-use tally_domain::{ClientId, Coded, EcdsaEngine, Edition, Phrase, RiskProviderName, Text, coded, phrase};
+use tally_domain::{ClientId, Coded, EcdsaEngine, Edition, EditionRule, Phrase, RiskProviderName, Text, coded, phrase};
 
 /// The maximum number of list entries or affected clients that a change's description names. The rest are elided.
 const LISTED_ENTRIES_MAX: usize = 3;
@@ -116,7 +116,7 @@ pub fn changes_under(old: &Bundle, new: &Bundle, edition: Edition) -> Vec<Change
     let mut analyses = vec![edition, Edition::NEWEST];
     analyses.dedup();
     let mut all = compare_files(old, new, edition, &ProtectiveRights::from_bundles(old, new, &analyses));
-    if edition >= Edition::Four {
+    if edition.has(EditionRule::RestrictionsLiftNoDenial) {
         all.extend(bank_aliases(old, new));
     }
     all.extend(engine_check::overlooked_loss(old, new, &all));

@@ -3,14 +3,14 @@
 
 use crate::bundle::{Bundle, SignedBundle, Validity};
 use crate::error::BundleVerifyError;
-use tally_domain::{Edition, UnixMillis};
+use tally_domain::{EditionRule, UnixMillis};
 
 /// How far a bundle that should start now is backdated, because an admin's clock may be ahead of the nodes'.
 pub const BACKDATE_MS: u64 = 5 * 60_000;
 
 /// Whether renewals of this bundle can be scheduled, and yield to pending changes.
 pub fn is_supported(active: &Bundle) -> bool {
-    active.edition() >= Edition::Three
+    active.edition().has(EditionRule::ScheduledRenewals)
 }
 
 /// Checks that nodes accept the validity period of a successor that is proposed at `now`. Returns its start if it is a

@@ -28,7 +28,7 @@ use tally_domain::digest::TaggedHash;
 use tally_domain::facts::{
     AddressProof, Amount, AssetRef, CANCEL_NONCE, Expiry, Facts, OnBehalf, OpaqueFacts, ReservesFacts, TransactionFacts,
 };
-use tally_domain::{Digest, Edition, ExactNetwork, KeyName, UnixMillis};
+use tally_domain::{Digest, EditionRule, ExactNetwork, KeyName, UnixMillis};
 use wording::wording;
 
 /// The summary that an approver sees, and the digest that the approval signs.
@@ -53,7 +53,7 @@ enum Layout {
 impl Layout {
     /// The layout that approvers sign under this bundle.
     fn of(bundle: &Bundle) -> Self {
-        if bundle.edition() >= Edition::Four { Self::Complete } else { Self::BeforeEditionFour }
+        if bundle.edition().has(EditionRule::CompleteApprovalText) { Self::Complete } else { Self::BeforeEditionFour }
     }
 
     /// Makes text that a client chose safe to show after a label.
@@ -123,7 +123,7 @@ fn text_in(bundle: &Bundle, layout: Layout, request: &DecisionRequest<'_>, clien
     if request.asks_for_approval() {
         text.push_str("\nthe client asks for approval, so limits with unless_approval_asked do not apply");
     }
-    if bundle.edition() >= Edition::Two || layout == Layout::Complete {
+    if bundle.edition().has(EditionRule::RiskProviders) || layout == Layout::Complete {
         // Check at time zero, so that the text and its digest do not change when an attestation expires.
         let attestations = VerifiedAttestations::verify_at(bundle, request.attestations, UnixMillis(0)).summary_lines();
         attestations.iter().for_each(|line| text.extend(["\n", line]));
@@ -290,7 +290,7 @@ fn opaque(bundle: &Bundle, facts: &OpaqueFacts, why: &str) -> String {
 
 /// Whether the description of opaque content lists its instructions, its fee and its expiry.
 fn has_instruction_lines(bundle: &Bundle, facts: &OpaqueFacts) -> bool {
-    bundle.edition() >= Edition::Three && !facts.instructions.is_empty()
+    bundle.edition().has(EditionRule::OpaqueInstructions) && !facts.instructions.is_empty()
 }
 
 fn transaction(bundle: &Bundle, key: &KeyName, tx: &TransactionFacts) -> String {

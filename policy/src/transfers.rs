@@ -7,7 +7,7 @@ use tally_domain::facts::{
     Amount, AssetRef, CANCEL_NONCE, CLOSE_ACCOUNT, Movement, Paths, Payee, Payout, SpendFacts, SpendTerms,
     TransactionFacts,
 };
-use tally_domain::{DerivationPath, Edition};
+use tally_domain::{DerivationPath, EditionRule};
 
 /// Where a movement goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -160,7 +160,7 @@ pub(crate) fn path_text(path: Option<&DerivationPath>) -> String {
 
 /// The roles of the key's paths. Older editions have none.
 fn roles<'b>(bundle: &'b Bundle, key: &str) -> Option<&'b KeyPaths> {
-    (bundle.edition() >= Edition::Three).then(|| bundle.wallets.get(key))
+    bundle.edition().has(EditionRule::OwnAddresses).then(|| bundle.wallets.get(key))
 }
 
 fn bitcoin_inputs(spend: &SpendFacts) -> Option<&[DerivationPath]> {
@@ -204,7 +204,7 @@ fn account_flow(roles: &KeyPaths, method: &str, paths: &Paths, is_retained: bool
 fn is_stray_change(bundle: &Bundle, key: &str, output: &Payout) -> bool {
     let roles = bundle.wallets.get(key);
     let is_undeclared = output.paths.to.as_ref().is_some_and(|path| roles.role(path) == PathRole::Undeclared);
-    bundle.edition() >= Edition::Four && roles.is_declared && is_undeclared
+    bundle.edition().has(EditionRule::ChangeOnlyAtTreasury) && roles.is_declared && is_undeclared
 }
 
 /// Classifies a Bitcoin output by itself. [`mark_bitcoin_sweep`] then considers the whole transaction.

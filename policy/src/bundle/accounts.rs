@@ -12,7 +12,7 @@ use crate::bundle::{Files, LIMITS, Limit, ListEntry, Lists, POLICY};
 use crate::error::{BundleError, Problem};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
-use tally_domain::{Account, Agent, Edition};
+use tally_domain::{Account, Agent, Edition, EditionRule};
 
 /// Fields of payments that nodes of version 0.1 do not know.
 const EDITION_TWO_FIELDS: [&str; 2] = ["debtor_currency", "banks"];
@@ -38,7 +38,7 @@ impl AccountIndex {
         purpose: LoadFor,
     ) -> Result<Self, BundleError> {
         let mut index = Self::default();
-        if edition < Edition::Two {
+        if edition.lacks(EditionRule::ExactRuleFields) {
             let payment_fields = EDITION_TWO_FIELDS.into_iter().map(|field| ("payment", field));
             let mut edition_two_fields = payment_fields.chain(EXACT_FIELDS.into_iter().map(|field| ("tx", field)));
             let used_field = edition_two_fields
@@ -108,7 +108,10 @@ impl AccountIndex {
     /// edition 4 such a number counts for every system that it fits.
     pub(crate) fn banks(&self, edition: Edition, account: &Account, given: Option<&Agent>) -> BTreeSet<String> {
         let matching_bics = self.banks.iter().filter(|bic| account.matches_bic(bic)).cloned();
-        let possible = given.filter(|_| edition >= Edition::Four).map(Agent::possible_names).unwrap_or_default();
+        let possible = given
+            .filter(|_| edition.has(EditionRule::BanksByClearingNumber))
+            .map(Agent::possible_names)
+            .unwrap_or_default();
         account.banks(given).into_iter().chain(matching_bics).chain(possible).collect()
     }
 
@@ -156,7 +159,7 @@ fn is_banks(expression: &Value) -> bool {
 fn upper_bounds_on_banks(rule: &Rule) -> usize {
     // Otherwise an unmet condition could skip a part that denies the request.
     let is_plain = match rule.effect {
-        Effect::Permit => !rule.can_fail(Edition::Four),
+        Effect::Permit => !rule.can_fail(EditionRule::RestrictionsLiftNoDenial.since()),
         Effect::Forbid => rule.clauses().count() == 1,
     };
     let required = rule.clauses().filter(|clause| is_plain && clause.is_when == (rule.effect == Effect::Permit));

@@ -2,7 +2,7 @@
 //! without a row is denied.
 
 use super::{CALLS, is_call};
-use tally_domain::Edition;
+use tally_domain::{Edition, EditionRule};
 
 /// The action of a consolidation among a key's own addresses.
 pub const CONSOLIDATE: &str = "consolidate";
@@ -63,50 +63,52 @@ pub(crate) enum Timing {
     Immediate,
 }
 
+const UNDER_DUAL_CONTROL: Timing = Timing::MayAwaitApprovalSince(EditionRule::DualControl.since());
+
 const ACTIONS: &[RuleAction] = &[
     row("sign", "tx", Class::MovesValue, Timing::MayAwaitApproval, Edition::One),
-    row(CONSOLIDATE, "tx", Class::MovesValue, Timing::MayAwaitApproval, Edition::Three),
-    row(FUND_DEPOSIT, "tx", Class::MovesValue, Timing::MayAwaitApproval, Edition::Three),
-    row(DELEGATE_RESOURCE, "delegation", Class::UsesKey, Timing::MayAwaitApproval, Edition::Three),
+    row(CONSOLIDATE, "tx", Class::MovesValue, Timing::MayAwaitApproval, EditionRule::OwnAddresses.since()),
+    row(FUND_DEPOSIT, "tx", Class::MovesValue, Timing::MayAwaitApproval, EditionRule::OwnAddresses.since()),
+    row(DELEGATE_RESOURCE, "delegation", Class::UsesKey, Timing::MayAwaitApproval, EditionRule::Tron.since()),
     row(CALLS, "tx", Class::MovesValue, Timing::MayAwaitApproval, Edition::One),
     row("sign_allowance", "allowance", Class::MovesValue, Timing::MayAwaitApproval, Edition::One),
     row("sign_typed_data", "typed", Class::MovesValue, Timing::MayAwaitApproval, Edition::One),
     row("sign_payment", "payment", Class::MovesValue, Timing::MayAwaitApproval, Edition::One),
     row("sign_message", "message", Class::UsesKey, Timing::MayAwaitApproval, Edition::One),
-    row(SIGN_BIP137, "message", Class::UsesKey, Timing::MayAwaitApproval, Edition::Three),
-    row(PROVE_RESERVES, "reserves", Class::UsesKey, Timing::MayAwaitApproval, Edition::Three),
-    row(SIGN_TRIAL, "trial", Class::UsesKey, Timing::MayAwaitApproval, Edition::Three),
-    row(SIGN_JWT, "jwt", Class::UsesKey, Timing::MayAwaitApproval, Edition::Three),
+    row(SIGN_BIP137, "message", Class::UsesKey, Timing::MayAwaitApproval, EditionRule::Bip137Messages.since()),
+    row(PROVE_RESERVES, "reserves", Class::UsesKey, Timing::MayAwaitApproval, EditionRule::ProofOfReserves.since()),
+    row(SIGN_TRIAL, "trial", Class::UsesKey, Timing::MayAwaitApproval, EditionRule::Ceremonies.since()),
+    row(SIGN_JWT, "jwt", Class::UsesKey, Timing::MayAwaitApproval, EditionRule::Jwts.since()),
     row("sign_opaque", "opaque", Class::MovesValue, Timing::MayAwaitApproval, Edition::One),
     row("sign_raw", "raw", Class::MovesValue, Timing::MayAwaitApproval, Edition::One),
-    row("create_key", "spec", Class::ManagesKey, Timing::MayAwaitApprovalSince(Edition::Three), Edition::One),
-    row("import_key", "spec", Class::ManagesKey, Timing::MayAwaitApproval, Edition::Three),
-    row("import_hsm_key", "spec", Class::ManagesKey, Timing::MayAwaitApproval, Edition::Four),
-    row("retire_key", "key", Class::ManagesKey, Timing::MayAwaitApproval, Edition::Two),
-    row("destroy_key", "key", Class::ManagesKey, Timing::MayAwaitApproval, Edition::Two),
-    row("refresh_key", "shares", Class::ManagesKey, Timing::MayAwaitApproval, Edition::Two),
-    row("repair_key", "shares", Class::ManagesKey, Timing::MayAwaitApproval, Edition::Two),
-    row("reshare_key", "shares", Class::ManagesKey, Timing::MayAwaitApproval, Edition::Two),
+    row("create_key", "spec", Class::ManagesKey, UNDER_DUAL_CONTROL, Edition::One),
+    row("import_key", "spec", Class::ManagesKey, Timing::MayAwaitApproval, EditionRule::WalletImports.since()),
+    row("import_hsm_key", "spec", Class::ManagesKey, Timing::MayAwaitApproval, EditionRule::HsmKeyImports.since()),
+    row("retire_key", "key", Class::ManagesKey, Timing::MayAwaitApproval, EditionRule::KeyRetirement.since()),
+    row("destroy_key", "key", Class::ManagesKey, Timing::MayAwaitApproval, EditionRule::KeyRetirement.since()),
+    row("refresh_key", "shares", Class::ManagesKey, Timing::MayAwaitApproval, EditionRule::NewShares.since()),
+    row("repair_key", "shares", Class::ManagesKey, Timing::MayAwaitApproval, EditionRule::NewShares.since()),
+    row("reshare_key", "shares", Class::ManagesKey, Timing::MayAwaitApproval, EditionRule::NewShares.since()),
     row("generate_data_key", "wrap", Class::UsesKey, Timing::Immediate, Edition::One),
     row("wrap", "wrap", Class::UsesKey, Timing::Immediate, Edition::One),
     row("unwrap", "wrap", Class::UsesKey, Timing::Immediate, Edition::One),
     row("rewrap", "wrap", Class::UsesKey, Timing::Immediate, Edition::One),
-    row("create_kek", "kek", Class::ManagesKey, Timing::MayAwaitApprovalSince(Edition::Three), Edition::One),
-    row("change_kek", "kek", Class::ManagesKey, Timing::MayAwaitApprovalSince(Edition::Three), Edition::One),
+    row("create_kek", "kek", Class::ManagesKey, UNDER_DUAL_CONTROL, Edition::One),
+    row("change_kek", "kek", Class::ManagesKey, UNDER_DUAL_CONTROL, Edition::One),
     row("tokenize", "token", Class::UsesCards, Timing::Immediate, Edition::One),
     row("reveal", "token", Class::UsesCards, Timing::MayAwaitApproval, Edition::One),
     row("search_token", "token", Class::UsesCards, Timing::Immediate, Edition::One),
-    row(UPDATE_CARD, "token", Class::UsesCards, Timing::Immediate, Edition::Three),
-    row(FORWARD, "forward", Class::UsesCards, Timing::MayAwaitApproval, Edition::Three),
-    row(EXPORT, "export", Class::UsesCards, Timing::MayAwaitApproval, Edition::Three),
+    row(UPDATE_CARD, "token", Class::UsesCards, Timing::Immediate, EditionRule::CardDetails.since()),
+    row(FORWARD, "forward", Class::UsesCards, Timing::MayAwaitApproval, EditionRule::CardForwards.since()),
+    row(EXPORT, "export", Class::UsesCards, Timing::MayAwaitApproval, EditionRule::CardExports.since()),
     row("show_token", "token", Class::ManagesCards, Timing::Immediate, Edition::One),
-    row(LIST_TOKENS, "token", Class::ManagesCards, Timing::Immediate, Edition::Four),
+    row(LIST_TOKENS, "token", Class::ManagesCards, Timing::Immediate, EditionRule::CardListing.since()),
     row("suspend_token", "token", Class::ManagesCards, Timing::Immediate, Edition::One),
     row("resume_token", "token", Class::ManagesCards, Timing::Immediate, Edition::One),
     row("delete_token", "token", Class::ManagesCards, Timing::Immediate, Edition::One),
-    row("manage_domain", "domain", Class::ManagesCards, Timing::MayAwaitApprovalSince(Edition::Three), Edition::One),
+    row("manage_domain", "domain", Class::ManagesCards, UNDER_DUAL_CONTROL, Edition::One),
     row("freeze", "freeze", Class::ProtectsCluster, Timing::Immediate, Edition::One),
-    row("unfreeze", "freeze", Class::ManagesCluster, Timing::MayAwaitApprovalSince(Edition::Three), Edition::One),
+    row("unfreeze", "freeze", Class::ManagesCluster, UNDER_DUAL_CONTROL, Edition::One),
     row("veto_policy", "bundle", Class::ProtectsCluster, Timing::Immediate, Edition::One),
 ];
 

@@ -6,7 +6,7 @@ use super::warnings::Warnings;
 use crate::error::{BundleError, Problem};
 use alloy_primitives::Address;
 use bitcoin::address::NetworkUnchecked;
-use tally_domain::{ChainFamily, Edition, ExactNetwork};
+use tally_domain::{ChainFamily, Edition, EditionRule, ExactNetwork};
 use toml::Spanned;
 
 /// The expected address format, for error messages.
@@ -40,12 +40,13 @@ pub(crate) fn address_in(edition: Edition, text: &str) -> Option<String> {
 /// Parses a network's name or CAIP-2 chain. To a bundle of edition 1 or 2, Tron's are ordinary text, as they are to the
 /// nodes that do not support Tron.
 pub fn network_in(edition: Edition, text: &str) -> Option<ExactNetwork> {
-    ExactNetwork::parse(text).filter(|network| network.family().spec().since <= edition.max(Edition::Two))
+    ExactNetwork::parse(text)
+        .filter(|network| network.family().spec().since <= edition.max(EditionRule::BitcoinAndSolana.since()))
 }
 
 /// Whether the text is an address of a chain that only edition 3 supports, and the bundle is older.
 pub(crate) fn is_of_later_edition(edition: Edition, text: &str) -> bool {
-    edition < Edition::Three && tron_address(text).is_some()
+    edition.lacks(EditionRule::Tron) && tron_address(text).is_some()
 }
 
 fn family_address(family: ChainFamily, text: &str) -> Option<String> {
@@ -71,20 +72,21 @@ pub(crate) fn read_token(
 
 /// Explains why a text is not a valid address in a bundle of this edition.
 pub(crate) fn address_problem(edition: Edition, what: &'static str, text: &str) -> Problem {
-    let is_evm = text.starts_with("0x");
-    match edition {
-        Edition::One | Edition::Two if tron_address(text).is_some() => {
-            Problem::NeedsEditionThree { what: "a Tron address" }
-        }
-        Edition::One if any_address(text).is_some() => Problem::NeedsEditionTwo { what: "a Bitcoin or Solana address" },
-        Edition::Two if !is_evm => Problem::Value { what, given: text.into(), want: ANY_ADDRESS_FORM },
-        Edition::Three | Edition::Four if !is_evm => {
-            Problem::Value { what, given: text.into(), want: EDITION_THREE_ADDRESS_FORM }
-        }
-        Edition::One | Edition::Two | Edition::Three | Edition::Four => {
-            Problem::Value { what, given: text.into(), want: ADDRESS_FORM }
-        }
+    if is_of_later_edition(edition, text) {
+        return Problem::NeedsEditionThree { what: "a Tron address" };
     }
+    if edition.lacks(EditionRule::BitcoinAndSolana) && any_address(text).is_some() {
+        return Problem::NeedsEditionTwo { what: "a Bitcoin or Solana address" };
+    }
+
+    let want = if text.starts_with("0x") || edition.lacks(EditionRule::BitcoinAndSolana) {
+        ADDRESS_FORM
+    } else if edition.lacks(EditionRule::Tron) {
+        ANY_ADDRESS_FORM
+    } else {
+        EDITION_THREE_ADDRESS_FORM
+    };
+    Problem::Value { what, given: text.into(), want }
 }
 
 fn bitcoin_address(text: &str) -> Option<String> {

@@ -3,7 +3,7 @@
 
 use super::{CONSOLE, Files, GROUPS, SOURCES, parse};
 use crate::error::{BundleError, Problem};
-use tally_domain::Edition;
+use tally_domain::{Edition, EditionRule};
 use toml::{Table, Value};
 
 /// Each alias, with the original name.
@@ -22,7 +22,7 @@ pub fn original(key: &str) -> &str {
 
 /// Refuses aliases before edition 3. Syntax errors are left to each file's parser.
 pub(super) fn check(files: &Files, edition: Edition) -> Result<(), BundleError> {
-    for file in [GROUPS, CONSOLE, SOURCES].into_iter().filter(|_| edition < Edition::Three) {
+    for file in [GROUPS, CONSOLE, SOURCES].into_iter().filter(|_| edition.lacks(EditionRule::KeyAliases)) {
         let top: Table = parse::text(files, file).and_then(|text| parse::toml(file, text)).unwrap_or_default();
         let rows = top.values().filter_map(Value::as_array).flatten().filter_map(Value::as_table);
         if let Some(alias) = top.keys().chain(rows.flat_map(Table::keys)).find(|key| original(key) != key.as_str()) {

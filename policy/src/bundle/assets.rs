@@ -8,7 +8,7 @@ use crate::amount::DECIMALS_MAX;
 use crate::error::{BundleError, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::facts::{Allowance, AllowanceCap, Amount, AssetRef};
-use tally_domain::{ChainFamily, Edition, ExactNetwork, phrase};
+use tally_domain::{ChainFamily, EditionRule, ExactNetwork, phrase};
 use toml::Spanned;
 
 /// An asset as rules know it.
@@ -261,7 +261,7 @@ fn erc20_interface<'a>(
         (Some(setting), _) => return Err(source.error(setting, Problem::InvalidAlso)),
         (None, Some(setting)) => return Err(source.error(setting, Problem::InvalidAlso)),
     };
-    if warnings.edition() < Edition::Two {
+    if warnings.edition().lacks(EditionRule::CoinsWithTokenInterface) {
         return Err(source.error(also, Problem::NeedsEditionTwo { what: "`also`" }));
     }
     let decimals = parse_decimals(source, decimals)?;

@@ -7,7 +7,7 @@ use super::warnings::Warnings;
 use crate::error::{BundleError, Problem};
 use std::collections::BTreeMap;
 use tally_domain::facts::{AssetRef, Batch, BatchContract, BatchKind, Facts, OpaqueFacts, TransactionFacts};
-use tally_domain::{Edition, ExactNetwork, Text, coded};
+use tally_domain::{EditionRule, ExactNetwork, Text, coded};
 use toml::Spanned;
 
 /// The maximum number of entries: a few dozen accounts on each of many chains, and still a list that admins can review.
@@ -43,7 +43,7 @@ impl BatchContracts {
         assets: &Assets,
         warnings: &Warnings,
     ) -> Result<Self, BundleError> {
-        if let Some(row) = rows.first().filter(|_| warnings.edition() < Edition::Three) {
+        if let Some(row) = rows.first().filter(|_| warnings.edition().lacks(EditionRule::BatchPayouts)) {
             return Err(source.error(&row.kind, Problem::NeedsEditionThree { what: "`[[batch]]`" }));
         }
         if let Some(first_excess) = rows.get(BATCH_CONTRACTS_MAX) {

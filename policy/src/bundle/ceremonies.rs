@@ -8,7 +8,7 @@ use crate::error::{BundleError, Problem};
 use alloy_primitives::hex;
 use std::collections::BTreeMap;
 use std::fmt;
-use tally_domain::{Digest, Edition, KeyName};
+use tally_domain::{Digest, EditionRule, KeyName};
 use toml::Spanned;
 
 /// The ceremony that a key must go through.
@@ -112,7 +112,7 @@ pub(super) fn load(
     if !files.contains_key(CEREMONIES) {
         return Ok(ceremonies);
     }
-    if warnings.edition() < Edition::Three {
+    if warnings.edition().lacks(EditionRule::Ceremonies) {
         return Err(BundleError::in_file(CEREMONIES, Problem::NeedsEditionThree { what: "this file" }));
     }
     let source = Source { file: CEREMONIES, text: parse::text(files, CEREMONIES)? };

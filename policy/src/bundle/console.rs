@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tally_domain::passkey::{AssertionRules, CONSOLES_NEEDED_MAX, CredentialKey, Passkey, RelyingParty, mnemonic};
 use tally_domain::roster::Roster;
-use tally_domain::{ApproverName, Edition, NodeName};
+use tally_domain::{ApproverName, EditionRule, NodeName};
 use toml::Spanned;
 
 /// The maximum number of passkeys per user: enough for a phone, a laptop, a spare key in a safe, and their
@@ -99,7 +99,7 @@ pub(super) struct PasskeyHolders<'a> {
 impl Console {
     /// Reads the file, and attaches the passkeys to users, admins and the clients that they operate.
     pub(super) fn load(text: &str, mut holders: PasskeyHolders<'_>, warnings: &Warnings) -> Result<Self, BundleError> {
-        if warnings.edition() < Edition::Two {
+        if warnings.edition().lacks(EditionRule::Passkeys) {
             return Err(BundleError::in_file(CONSOLE, Problem::NeedsEditionTwo { what: "this file" }));
         }
         let rows = parse::toml::<ConsoleToml>(CONSOLE, text)?;

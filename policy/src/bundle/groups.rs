@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::passkey::{ApproverKey, Passkey};
 use tally_domain::roster::Roster;
-use tally_domain::{ApproverName, ClientId, Edition};
+use tally_domain::{ApproverName, ClientId, Edition, EditionRule};
 use toml::Spanned;
 
 const KEY_FORM: &str = "`ed25519:` and 64 hex digits";
@@ -105,7 +105,7 @@ impl Groups {
             let name = source.value(&row.name, "group", NAME_FORM, valid_name)?;
             let members = loaded.members(&source, row)?;
             if let Some(given) = &row.passkeys {
-                if edition < Edition::Two {
+                if edition.lacks(EditionRule::Passkeys) {
                     return Err(source.error(given, Problem::FieldNeedsEditionTwo { field: "passkeys" }));
                 }
                 source.value(given, "passkey type", "`device-bound`", |word| (word == "device-bound").then_some(()))?;

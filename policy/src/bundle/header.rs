@@ -7,7 +7,7 @@ use crate::error::{BundleError, Problem};
 use prost::Message as _;
 use tally_domain::digest::TaggedHash;
 use tally_domain::dsse::{Envelope, content_digest};
-use tally_domain::{ClusterId, Digest, EcdsaEngine, Edition, LimitId, UnixMillis};
+use tally_domain::{ClusterId, Digest, EcdsaEngine, Edition, EditionRule, LimitId, UnixMillis};
 use tally_formats::{BundleBody, BundleFileBody, LimitUnitBody};
 
 /// DSSE payload type of a bundle.
@@ -127,7 +127,7 @@ impl BundleSettings {
         for (field, value) in
             [("time_lock", &file.time_lock), ("max_validity", &file.max_validity), ("ecdsa_engine", &file.ecdsa_engine)]
         {
-            if let Some(value) = value.as_ref().filter(|_| edition < Edition::Three) {
+            if let Some(value) = value.as_ref().filter(|_| edition.lacks(EditionRule::BundleSettings)) {
                 return Err(source.error(value, Problem::SettingNeedsEditionThree { field }));
             }
         }
@@ -163,11 +163,11 @@ fn edition(source: &Source<'_>, number: &toml::Spanned<u32>) -> Result<Edition, 
         None if given > Edition::NEWEST.number() => {
             Err(source.error(number, Problem::NewerEdition { edition: given, known: Edition::NEWEST }))
         }
-        None | Some(Edition::One) => {
+        Some(edition) if edition.has(EditionRule::StatedEdition) => Ok(edition),
+        _ => {
             let want = "a whole number from 2; for bundle edition 1, omit this setting";
             Err(source.error(number, Problem::Value { what: "bundle edition", given: given.to_string(), want }))
         }
-        Some(edition) => Ok(edition),
     }
 }
 

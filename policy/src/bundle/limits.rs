@@ -27,7 +27,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use tally_domain::decimal::parse_units;
 use tally_domain::roster::Roster;
-use tally_domain::{Account, Currency, Edition, LimitId};
+use tally_domain::{Account, Currency, EditionRule, LimitId};
 use toml::Spanned;
 
 /// The maximum number of limits. Every request is compared with each one, and makes a reservation on each that matches.
@@ -314,7 +314,7 @@ impl Reader<'_> {
             })?,
             currency: row.currency.as_ref().map(|given| self.currency(row, given)).transpose()?,
             unless_approval_asked: match &row.unless_approval_asked {
-                Some(given) if warnings.edition() < Edition::Four => {
+                Some(given) if warnings.edition().lacks(EditionRule::AskingForApproval) => {
                     return Err(self
                         .source
                         .error(given, Problem::NeedsEditionFour { what: "`unless_approval_asked`" }));
@@ -325,7 +325,7 @@ impl Reader<'_> {
     }
 
     fn currency(&self, row: &LimitToml, given: &Spanned<String>) -> Result<Currency, BundleError> {
-        if self.definitions.warnings.edition() < Edition::Four {
+        if self.definitions.warnings.edition().lacks(EditionRule::Prices) {
             return Err(self.source.error(given, Problem::NeedsEditionFour { what: "`currency`" }));
         }
         let want = match row.count {

@@ -16,7 +16,7 @@ use crate::error::{BundleError, Problem};
 use lines::{Field, after_headings, fields, single_field};
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::account::Agent;
-use tally_domain::{Account, Edition};
+use tally_domain::{Account, EditionRule};
 
 /// Lists by name.
 pub(crate) type Lists = BTreeMap<String, BTreeSet<ListEntry>>;
@@ -71,10 +71,13 @@ pub(crate) fn load_names(
     rules: &[Rule],
     limits: &[Limit],
 ) -> Result<PayeeNames, BundleError> {
-    let gives_names = |list: String| match warnings.edition() {
-        Edition::One => false,
-        Edition::Two => true,
-        edition @ (Edition::Three | Edition::Four) => list_use(&list, rules, limits, edition) != NameUse::Deny,
+    let edition = warnings.edition();
+    let gives_names = |list: String| {
+        if edition.has(EditionRule::DenyListsNameNobody) {
+            list_use(&list, rules, limits, edition) != NameUse::Deny
+        } else {
+            edition.has(EditionRule::ListTables)
+        }
     };
     let mut names = PayeeNames::new();
     for path in files.keys().filter(|path| name_from_path(path).is_some_and(gives_names)) {
@@ -112,7 +115,7 @@ impl ListFile<'_> {
         if let Some(byte) = self.text.find('\r').filter(|_| !self.text.contains('\n')) {
             self.warnings.error_or_warn(self.error(byte, Problem::CarriageReturns))?;
         }
-        let allow_tables = self.warnings.edition() >= Edition::Two;
+        let allow_tables = self.warnings.edition().has(EditionRule::ListTables);
         let data_start = if allow_tables { after_headings(self.text) } else { 0 };
         let mut entries = BTreeSet::new();
         let mut next = 0;
@@ -157,7 +160,8 @@ impl ListFile<'_> {
         let others = fields.iter().enumerate().filter(|(other, _)| *other != index).map(|(_, field)| *field);
         let mut others: Vec<Field<'_>> = others.collect();
         // A second payee on the line must not be taken for a name, or it would be missing from the list.
-        let is_address = |text: &str| self.warnings.edition() >= Edition::Three && any_address(text).is_some();
+        let is_address =
+            |text: &str| self.warnings.edition().has(EditionRule::OneAddressPerLine) && any_address(text).is_some();
         if let Some((byte, _)) = others.iter().find(|(_, text)| detect::count_payees(text) > 0 || is_address(text)) {
             return Err(self.error(*byte, Problem::TwoEntries));
         }
@@ -181,7 +185,7 @@ impl ListFile<'_> {
         let problem = match (confusable_character(text), detect::count_payees(text)) {
             (Some((_, character)), _) => Problem::ConfusableCharacter { character },
             _ if any_address(text).is_some() => address_problem(self.warnings.edition(), "address", text),
-            _ if self.warnings.edition() < Edition::Two => entry(given),
+            _ if self.warnings.edition().lacks(EditionRule::ListTables) => entry(given),
             (None, 2..) => Problem::TwoEntries,
             (None, 1) if text.starts_with("0x") || detect::is_base58_or_bech32(text) => {
                 address_problem(self.warnings.edition(), "address", text)
@@ -195,7 +199,7 @@ impl ListFile<'_> {
     }
 
     fn parse_entry(&self, text: &str) -> Option<ListEntry> {
-        let grouped = || iban(text).filter(|_| self.warnings.edition() >= Edition::Two);
+        let grouped = || iban(text).filter(|_| self.warnings.edition().has(EditionRule::CanonicalBankAccounts));
         let account = || Account::parse(text).or_else(grouped).map(ListEntry::Account);
         address_in(self.warnings.edition(), text).map(ListEntry::Address).or_else(account)
     }

@@ -5,7 +5,7 @@ use super::rules::expression::{operation, path};
 use super::rules::{Effect, Rule, can_lift_denial};
 use super::{Bundle, Limit};
 use serde_json::Value;
-use tally_domain::Edition;
+use tally_domain::{Edition, EditionRule};
 
 /// A list of `lists/`, or a group of clients.
 #[derive(Debug, Clone, Copy)]
@@ -52,7 +52,7 @@ impl SetName<'_> {
             let rules = bundle.rules.list();
             let can_lift = |rule| self.is_mentioned_in(rule) && can_lift_denial(rule, self, &bundle.risk_providers);
             match self {
-                _ if edition >= Edition::Four && rules.iter().any(can_lift) => NameUse::Mixed,
+                _ if edition.has(EditionRule::RestrictionsLiftNoDenial) && rules.iter().any(can_lift) => NameUse::Mixed,
                 Self::List(name) => list_use(name, rules, &bundle.limits, edition),
                 Self::Group(_) => self.used_by(rules, edition),
             }
@@ -100,7 +100,9 @@ fn use_by_rule(rule: &Rule, name: SetName<'_>, edition: Edition) -> NameUse {
         _ if polarities.contains(&Polarity::Other) => NameUse::Mixed,
         // After an entry is removed, Cedar might skip a subexpression that fails, and so permit a request that the
         // failure denied. From edition 4, `can_lift_denial` finds the rules in which that can happen.
-        Effect::Permit if edition < Edition::Four && rule.can_fail(edition) => NameUse::Mixed,
+        Effect::Permit if edition.lacks(EditionRule::RestrictionsLiftNoDenial) && rule.can_fail(edition) => {
+            NameUse::Mixed
+        }
         Effect::Permit => NameUse::Allow,
         Effect::Forbid => NameUse::Deny,
     }
@@ -125,11 +127,11 @@ fn uses(expression: &Value, name: SetName<'_>, polarity: Polarity, edition: Edit
             both
         }
         // In `x in (if y in List::"a" then … else …)`, the list selects a branch, with an unknown effect.
-        "in" if edition < Edition::Three || is_literal(&part(operands, "right")) => {
+        "in" if edition.lacks(EditionRule::MoreTimeLockedChanges) || is_literal(&part(operands, "right")) => {
             let right = mentions(&part(operands, "right"), name).into_iter().map(|_| polarity);
             right.chain(mentions(&part(operands, "left"), name)).collect()
         }
-        "is" if edition >= Edition::Four && is_literal(&part(operands, "in")) => {
+        "is" if edition.has(EditionRule::RestrictionsLiftNoDenial) && is_literal(&part(operands, "in")) => {
             let set = mentions(&part(operands, "in"), name).into_iter().map(|_| polarity);
             set.chain(mentions(&part(operands, "left"), name)).collect()
         }
@@ -176,7 +178,9 @@ impl Bundle {
         let is_payee = |tested: &Value| path(tested).is_some_and(|path| path == ["tx", "to"]);
         let tests_payee = |test: &Value| test.get("left").is_some_and(is_payee) && list.occurs_in(test);
         let mut permits =
-            self.rules.list().iter().filter(|rule| use_by_rule(rule, list, Edition::Four) == NameUse::Allow);
+            self.rules.list().iter().filter(|rule| {
+                use_by_rule(rule, list, EditionRule::RestrictionsLiftNoDenial.since()) == NameUse::Allow
+            });
         permits.any(|rule| rule.expressions().filter_map(operation).any(|(_, test)| tests_payee(test)))
     }
 }

@@ -12,7 +12,7 @@ use crate::error::{BundleError, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use tally_domain::facts::AssetRef;
-use tally_domain::{Edition, ExactNetwork, phrase};
+use tally_domain::{Edition, EditionRule, ExactNetwork, phrase};
 use toml::Spanned;
 
 const NETWORK_FORM: &str = "bitcoin, bitcoin-testnet, bitcoin-testnet4, bitcoin-signet, bitcoin-regtest, solana, \
@@ -74,7 +74,7 @@ impl Networks {
         assets: &Assets,
         warnings: &Warnings,
     ) -> Result<Self, BundleError> {
-        if warnings.edition() < Edition::Two {
+        if warnings.edition().lacks(EditionRule::BitcoinAndSolana) {
             return Err(BundleError::in_file(file, Problem::NeedsEditionTwo { what: "this file" }));
         }
         let source = Source { file, text };
@@ -137,7 +137,7 @@ fn check_edition(source: &Source<'_>, row: &KeyToml, edition: Edition) -> Result
     if ExactNetwork::parse(row.network.get_ref()).is_some_and(|network| edition < network.family().spec().since) {
         return Err(source.error(&row.network, Problem::NeedsEditionThree { what: "this network" }));
     }
-    match row.rent_per_byte.as_ref().filter(|_| edition < Edition::Three) {
+    match row.rent_per_byte.as_ref().filter(|_| edition.lacks(EditionRule::MoreSolanaInstructions)) {
         Some(rent) => Err(source.error(rent, Problem::SettingNeedsEditionThree { field: "rent_per_byte" })),
         None => Ok(()),
     }

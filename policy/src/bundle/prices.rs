@@ -8,7 +8,7 @@ use crate::error::{BundleError, Problem};
 use alloy_primitives::U512;
 use std::collections::BTreeMap;
 use tally_domain::facts::Amount;
-use tally_domain::{Currency, Edition, UnixMillis};
+use tally_domain::{Currency, EditionRule, UnixMillis};
 use toml::Spanned;
 
 /// The decimals of a value. Reservations are stored in this unit, so it must never change. It is that of the common
@@ -58,7 +58,7 @@ impl Prices {
         if !files.contains_key(PRICES) {
             return Ok(None);
         }
-        if warnings.edition() < Edition::Four {
+        if warnings.edition().lacks(EditionRule::Prices) {
             return Err(BundleError::in_file(PRICES, Problem::NeedsEditionFour { what: "this file" }));
         }
         let source = Source { file: PRICES, text: parse::text(files, PRICES)? };

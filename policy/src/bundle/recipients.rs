@@ -7,7 +7,7 @@ use alloy_primitives::hex;
 use bitcoin::hashes::{Hash as _, sha1};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use tally_domain::{Coded, Edition, RecipientName, Text, UnixMillis, coded};
+use tally_domain::{Coded, Edition, EditionRule, RecipientName, Text, UnixMillis, coded};
 use toml::{Spanned, Value};
 
 /// The sizes of RSA keys. An export stays sensitive for years, and the encryption library supports no larger key.
@@ -95,7 +95,7 @@ pub(super) fn load(files: &Files, edition: Edition) -> Result<Recipients, Bundle
     if !files.contains_key(RECIPIENTS) {
         return Ok(recipients);
     }
-    if edition < Edition::Three {
+    if edition.lacks(EditionRule::CardExports) {
         return Err(BundleError::in_file(RECIPIENTS, Problem::NeedsEditionThree { what: "this file" }));
     }
     let source = Source { file: RECIPIENTS, text: parse::text(files, RECIPIENTS)? };

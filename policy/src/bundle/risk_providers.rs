@@ -9,7 +9,7 @@ use std::fmt;
 use std::str::FromStr;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::source::RISK_PROVIDERS_MAX;
-use tally_domain::{Edition, ModelName, RiskProviderName, VerdictName};
+use tally_domain::{EditionRule, ModelName, RiskProviderName, VerdictName};
 use toml::Spanned;
 
 /// The maximum number of keys per provider: the current and the next key, at two sites. A node may have to try each.
@@ -92,7 +92,7 @@ pub(crate) fn load(
     roster_keys: &BTreeSet<String>,
     warnings: &Warnings,
 ) -> Result<RiskProviders, BundleError> {
-    if warnings.edition() < Edition::Two {
+    if warnings.edition().lacks(EditionRule::RiskProviders) {
         return Err(BundleError::in_file(file, Problem::NeedsEditionTwo { what: "this file" }));
     }
     let rows = parse::toml::<ProvidersToml>(file, text)?.source;
@@ -104,8 +104,8 @@ pub(crate) fn load(
     let mut providers = RiskProviders::new();
     for row in &rows {
         let is_free = |text: &str| match text {
-            VALUE => warnings.edition() < Edition::Four,
-            _ => warnings.edition() < Edition::Three || !LATER_RECORDS.contains(&text),
+            VALUE => warnings.edition().lacks(EditionRule::Prices),
+            _ => warnings.edition().lacks(EditionRule::ReservedProviderNames) || !LATER_RECORDS.contains(&text),
         };
         let read = |text: &str| provider_name(text).filter(|_| is_free(text));
         let name = file.value(&row.name, "risk provider name", PROVIDER_NAME_FORM, read)?;

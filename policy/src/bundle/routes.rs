@@ -5,7 +5,7 @@ use super::warnings::Warnings;
 use super::{Bundle, Files, ROUTES};
 use crate::error::{BundleError, Problem};
 use std::collections::{BTreeMap, BTreeSet};
-use tally_domain::{Edition, RouteName};
+use tally_domain::{EditionRule, RouteName};
 use tally_routes::{BadRoute, Route, is_template_path, parse_routes};
 
 /// The routes by name.
@@ -26,7 +26,7 @@ impl Bundle {
 pub(super) fn load(files: &Files, warnings: &Warnings) -> Result<Routes, BundleError> {
     let mut texts = BTreeMap::new();
     for path in files.keys().filter(|path| *path == ROUTES || is_template_path(path)) {
-        if warnings.edition() < Edition::Three {
+        if warnings.edition().lacks(EditionRule::CardForwards) {
             return Err(BundleError::in_file(path, Problem::NeedsEditionThree { what: "this file" }));
         }
         texts.insert(path.as_str(), parse::text(files, path)?);

@@ -2,7 +2,7 @@
 
 use super::{Bundle, Files};
 use crate::error::BundleVerifyError;
-use tally_domain::Edition;
+use tally_domain::{Edition, EditionRule};
 
 /// The maximum size of a signed bundle in any edition. It holds 100,000 Taproot addresses with names of 100 bytes.
 pub const BUNDLE_MAX_BYTES: usize = 16 * 1024 * 1024;
@@ -19,7 +19,7 @@ const FILE_OVERHEAD_BYTES: usize = 12;
 
 /// The maximum size of a signed bundle that has this edition, or that follows a bundle of this edition.
 pub fn signed_bundle_max_bytes(edition: Edition) -> usize {
-    if edition >= Edition::Three { BUNDLE_MAX_BYTES } else { EDITION_TWO_MAX_BYTES }
+    if edition.has(EditionRule::LargeBundles) { BUNDLE_MAX_BYTES } else { EDITION_TWO_MAX_BYTES }
 }
 
 /// Checks the size of a signed bundle against the limit of an edition.

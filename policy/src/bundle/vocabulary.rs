@@ -12,10 +12,10 @@ use crate::error::Problem;
 use cedar_policy::{Entities, Entity, EntityId, EntityTypeName, EntityUid, Schema};
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::str::FromStr;
-use std::sync::{Arc, LazyLock};
-use tally_domain::Edition;
+use std::sync::{Arc, OnceLock};
 use tally_domain::facts::{CANCEL_NONCE, CLOSE_ACCOUNT, CONSOLIDATE, CREATE_ACCOUNT, CREATE_NONCE_ACCOUNT, SPONSOR};
 use tally_domain::roster::Roster;
+use tally_domain::{Edition, EditionRule};
 
 /// The built-in Cedar schema for rules. A bundle extends it with the functions of its contracts.
 pub const SCHEMA: &str = include_str!("../schema.cedarschema");
@@ -79,18 +79,14 @@ pub(crate) struct Vocabulary {
 /// Parses a bundle's schema. This is a large part of the cost of loading a bundle, so all bundles without contracts,
 /// prices and risk providers share one parsed copy of [`SCHEMA`] for their edition.
 fn parse_schema(text: &str, edition: Edition) -> Option<Arc<Schema>> {
-    type Shared = LazyLock<Option<Arc<Schema>>>;
-    fn parse(text: &str, edition: Edition) -> Option<Arc<Schema>> {
-        Schema::from_cedarschema_str(&without_later_fields(text, edition)).ok().map(|(schema, _)| Arc::new(schema))
-    }
-    static UP_TO_TWO: Shared = LazyLock::new(|| parse(&without_values(SCHEMA), Edition::Two));
-    static THREE: Shared = LazyLock::new(|| parse(&without_values(SCHEMA), Edition::Three));
-    static FOUR: Shared = LazyLock::new(|| parse(&without_values(SCHEMA), Edition::Four));
-    match edition {
-        _ if text != without_values(SCHEMA) => parse(text, edition),
-        Edition::One | Edition::Two => UP_TO_TWO.clone(),
-        Edition::Three => THREE.clone(),
-        Edition::Four => FOUR.clone(),
+    const EDITIONS: usize = Edition::NEWEST.number() as usize;
+    static SHARED: [OnceLock<Option<Arc<Schema>>>; EDITIONS] = [const { OnceLock::new() }; EDITIONS];
+
+    let parse =
+        || Schema::from_cedarschema_str(&without_later_fields(text, edition)).ok().map(|(schema, _)| Arc::new(schema));
+    match SHARED.get(edition.number() as usize - 1) {
+        Some(shared) if text == without_values(SCHEMA) => shared.get_or_init(parse).clone(),
+        _ => parse(),
     }
 }
 
@@ -194,7 +190,9 @@ impl Vocabulary {
         let mut lists_by_entry: HashMap<EntityUid, HashSet<EntityUid>> = HashMap::new();
         let entry_uid = |entry: &ListEntry| match entry {
             ListEntry::Address(address) => self.address(address),
-            ListEntry::Account(account) if edition >= Edition::Two => self.account(account.canonical().as_str()),
+            ListEntry::Account(account) if edition.has(EditionRule::CanonicalBankAccounts) => {
+                self.account(account.canonical().as_str())
+            }
             ListEntry::Account(account) => self.account(account.as_str()),
         };
         for (name, entries) in lists {

@@ -7,7 +7,7 @@ use super::{Files, WALLETS};
 use crate::error::{BundleError, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use tally_domain::{DerivationPath, Edition, Text, coded};
+use tally_domain::{DerivationPath, EditionRule, Text, coded};
 use toml::Spanned;
 
 /// The default for the highest index of a range. Scanning this many addresses takes a wallet minutes, and they last a
@@ -90,7 +90,7 @@ impl Wallets {
         if !files.contains_key(WALLETS) {
             return Ok(wallets);
         }
-        if warnings.edition() < Edition::Three {
+        if warnings.edition().lacks(EditionRule::OwnAddresses) {
             return Err(BundleError::in_file(WALLETS, Problem::NeedsEditionThree { what: "this file" }));
         }
         let source = Source { file: WALLETS, text: parse::text(files, WALLETS)? };

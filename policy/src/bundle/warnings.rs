@@ -2,7 +2,7 @@
 
 use crate::error::BundleError;
 use std::cell::RefCell;
-use tally_domain::Edition;
+use tally_domain::{Edition, EditionRule};
 
 /// The maximum number of warnings collected. An author fixes a few and then checks again.
 pub const WARNINGS_MAX: usize = 20;
@@ -26,7 +26,7 @@ impl Warnings {
 
     /// Reports a definite mistake: an error from edition 2 on, and a warning in edition 1.
     pub(crate) fn error_or_warn(&self, error: BundleError) -> Result<(), BundleError> {
-        if self.edition >= Edition::Two {
+        if self.edition.has(EditionRule::MistakesAreErrors) {
             return Err(error);
         }
         self.warn(error);

@@ -7,7 +7,7 @@ use crate::amount::DECIMAL_MAX;
 use crate::context::Term;
 use crate::transfers::Transfers;
 use tally_domain::facts::{Allowance, AllowanceCap, Amount, AssetRef, Authorization, TransactionFacts, TypedDataFacts};
-use tally_domain::{Edition, UnixMillis};
+use tally_domain::{EditionRule, UnixMillis};
 
 /// The transaction or typed data that grants an allowance.
 struct Grant<'a> {
@@ -94,7 +94,7 @@ impl Evaluator<'_> {
     fn unknown_asset_allowance(&self, grant: Grant<'_>, allowance: &Allowance, unknown: &AssetRef) -> Decision {
         let chain = grant.chain;
         let opaque = || self.unknown_asset(chain, unknown, &allowance.spender);
-        if self.bundle.edition() == Edition::One {
+        if self.bundle.edition().lacks(EditionRule::ForbidsCoverOpaqueAllowances) {
             return opaque();
         }
         let (amount, quantity) = match allowance.cap {
@@ -103,9 +103,12 @@ impl Evaluator<'_> {
         };
         let unlimited = allowance.cap == AllowanceCap::Unlimited;
         let record = self.record(grant, allowance, ("", ""), amount, unlimited);
-        let is_binding = |denial: &Denial| match self.bundle.edition() {
-            Edition::One | Edition::Two | Edition::Three => !denial.forbidden_by.is_empty(),
-            Edition::Four => denial.overrides_permits(),
+        let is_binding = |denial: &Denial| {
+            if self.bundle.edition().has(EditionRule::FailingRulesDenyAllowances) {
+                denial.overrides_permits()
+            } else {
+                !denial.forbidden_by.is_empty()
+            }
         };
         match self.evaluate_valued("sign_allowance", record, quantity) {
             Decision::Deny(denial) if is_binding(&denial) => Decision::Deny(denial),

@@ -12,7 +12,7 @@ use crate::context::Term;
 use crate::transfers::{Transfer, Transfers, path_text};
 use std::collections::BTreeSet;
 use tally_domain::facts::{Amount, AssetRef, CLOSE_ACCOUNT, OpaqueFacts, Payee, TransactionFacts};
-use tally_domain::{Edition, Reason, coded, phrase};
+use tally_domain::{EditionRule, Reason, coded, phrase};
 
 impl Evaluator<'_> {
     pub(super) fn transaction(&self, tx: &TransactionFacts) -> Decision {
@@ -120,7 +120,7 @@ impl Evaluator<'_> {
     /// withdrawals must therefore not permit it: the rule has to consider the case itself. Under edition 3 it may ask
     /// approvers instead, although adding that requirement is a restrictive change.
     fn choose_program_permit(&self, to: &str, permits: &[&Rule]) -> Decision {
-        let approvals_suffice = self.bundle.edition() < Edition::Four;
+        let approvals_suffice = self.bundle.edition().lacks(EditionRule::ExplicitSolanaPayees);
         let is_aware = |rule: &&Rule| {
             approvals_suffice && !rule.approvals.is_empty() || reads_field(&rule.ast, "tx", "to_program")
         };

@@ -13,7 +13,7 @@ use record::{Terms, TransferRecord};
 use std::collections::BTreeMap;
 use std::iter::once;
 use tally_domain::facts::{CreditTransfer, PaymentBlock, PaymentFacts};
-use tally_domain::{Account, Currency, Edition, Text};
+use tally_domain::{Account, Currency, EditionRule, Text};
 
 /// The maximum number of combinations of account aliases and service levels that are evaluated for one transfer. A
 /// bundle with more aliases for an account must be fixed first.
@@ -108,7 +108,11 @@ impl Evaluator<'_> {
             || creditors.iter().filter(|account| scope_covers_payee(self.bundle, scope, account.as_str())).count();
         // Refusing the uncertain identifier itself is enough. If its aliases were refused too, removing it from a list
         // would permit them.
-        let checked = creditors.iter().take(if self.bundle.edition() < Edition::Four { usize::MAX } else { 1 });
+        let checked = creditors.iter().take(if self.bundle.edition().lacks(EditionRule::RestrictionsLiftNoDenial) {
+            usize::MAX
+        } else {
+            1
+        });
         let may_split_bucket =
             || limit.by.contains(&GroupBy::To) && checked.clone().any(|account| account.naming_hint().is_some());
         in_scope

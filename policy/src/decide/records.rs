@@ -7,7 +7,7 @@ use crate::outlay::Outlay;
 use tally_domain::facts::{AssetRef, JwtFacts, MessageFacts, RawFacts, ReservesFacts};
 use tally_domain::key::change::ChangeFacts;
 use tally_domain::key::end::KeyShape;
-use tally_domain::{Backing, Edition, ExactHsmKeySpec, KeySpec, NodeName, Scope};
+use tally_domain::{Backing, EditionRule, ExactHsmKeySpec, KeySpec, NodeName, Scope};
 
 pub(super) fn message_record(message: &MessageFacts) -> Fields {
     let bytes = i64::try_from(message.bytes).unwrap_or(i64::MAX);
@@ -42,7 +42,8 @@ pub(super) fn raw_record(raw: &RawFacts) -> Fields {
 /// The value and the fee of opaque content. Each is absent unless it is known and `assets.toml` lists the native coin.
 /// An amount that is too large for a rule is an error, because leaving it out would get it past a forbid.
 pub(super) fn outlay(bundle: &Bundle, chain: &str, Outlay { value, fee }: Outlay) -> Result<Fields, String> {
-    let native = bundle.assets.find(chain, &AssetRef::Native).filter(|_| bundle.edition() >= Edition::Four);
+    let native =
+        bundle.assets.find(chain, &AssetRef::Native).filter(|_| bundle.edition().has(EditionRule::OpaqueOutlay));
     let known =
         [("value", value), ("fee", fee)].into_iter().filter_map(|(name, amount)| Some((name, amount?, native?)));
     known.map(|(name, amount, native)| Ok((name.into(), asset_decimal(name, &amount, native)?))).collect()

@@ -7,7 +7,7 @@ use crate::bundle::{KeyNetwork, ListEntry, network_in};
 use crate::transfers::{Flow, Transfer, Transfers};
 use tally_domain::facts::{Amount, Expiry, Facts, OpaqueFacts, Payee, Payout, SpendFacts, SpendTerms};
 use tally_domain::time::CLOCK_TOLERANCE_MS;
-use tally_domain::{Edition, ExactNetwork, Phrase, Reason, Text, coded, phrase};
+use tally_domain::{EditionRule, ExactNetwork, Phrase, Reason, Text, coded, phrase};
 
 /// A Bitcoin fee above this many satoshis is excessive if it also exceeds the amount sent divided by
 /// [`FEE_CAP_DIVISOR`]. This is the cost of a two-input transaction at 500 satoshis per virtual byte.
@@ -95,11 +95,14 @@ impl Evaluator<'_> {
             Some(ExactNetwork::Tron) => Some((FEE_CAP_SUN, SUN)),
             _ => None,
         };
-        let checked = default.filter(|_| self.bundle.edition() >= Edition::Three).map_or(Ok(()), |(default, unit)| {
-            let cap = self.bundle.networks.get(self.key).and_then(|settings| settings.max_fee);
-            let fee = opaque.fee_max.to_u128().and_then(|fee| u64::try_from(fee).ok()).unwrap_or(u64::MAX);
-            check_cap(FEE, fee, cap.unwrap_or(default), unit, "max_fee")
-        });
+        let checked = default.filter(|_| self.bundle.edition().has(EditionRule::OpaqueInstructions)).map_or(
+            Ok(()),
+            |(default, unit)| {
+                let cap = self.bundle.networks.get(self.key).and_then(|settings| settings.max_fee);
+                let fee = opaque.fee_max.to_u128().and_then(|fee| u64::try_from(fee).ok()).unwrap_or(u64::MAX);
+                check_cap(FEE, fee, cap.unwrap_or(default), unit, "max_fee")
+            },
+        );
         self.before_expiry(opaque.expiry, || match (self.opaque(opaque), checked) {
             // A denial by the rules says that the transaction is opaque, which a lower fee would not change.
             (decision @ Decision::Deny(_), _) | (decision, Ok(())) => decision,
@@ -156,7 +159,7 @@ impl Evaluator<'_> {
     fn check_payee(&self, chain: &str, payout: &Payout, one: &Transfer<'_>) -> Result<(), Box<Denial>> {
         let to = &payout.to;
         let asset = self.bundle.assets.find(chain, &payout.asset);
-        let any_list_vouches = self.bundle.edition() < Edition::Four;
+        let any_list_vouches = self.bundle.edition().lacks(EditionRule::ExplicitSolanaPayees);
         let is_listed = || {
             let entry = ListEntry::Address(to.clone());
             let mut lists = self.bundle.lists.iter().filter(|(_, entries)| entries.contains(&entry));
@@ -183,7 +186,7 @@ impl Evaluator<'_> {
                 }
             ),
             // From edition 3, a rule can permit such a payee.
-            _ if self.bundle.edition() < Edition::Three && self.is_unlisted_program(one) => coded!(
+            _ if self.bundle.edition().lacks(EditionRule::ProgramPayees) && self.is_unlisted_program(one) => coded!(
                 "denial.unlisted_program",
                 "the payee {to} has no private key: if it is a token account, the tokens would be lost; if it is a \
                  program's address, name it under `program_owners` in networks.toml"

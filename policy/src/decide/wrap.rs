@@ -2,7 +2,7 @@
 
 use super::{Decision, Evaluator, Fields, text};
 use crate::context::Term;
-use tally_domain::{Edition, KekChange, KekNumber, WrapFacts};
+use tally_domain::{EditionRule, KekChange, KekNumber, WrapFacts};
 
 const MS_PER_HOUR: u64 = 3_600 * 1_000;
 
@@ -28,7 +28,7 @@ impl Evaluator<'_> {
     ///
     /// The delay is rounded down to hours, so a rule that demands a day gets at least a day.
     pub(super) fn change_kek(&self, change: KekChange, version: KekNumber) -> Decision {
-        let is_unknown = change == KekChange::Rotate && self.bundle.edition() >= Edition::Three;
+        let is_unknown = change == KekChange::Rotate && self.bundle.edition().has(EditionRule::DualControl);
         let version = if is_unknown { KekNumber(0) } else { version };
         let hours = change.delay_ms().unwrap_or(0) / MS_PER_HOUR;
         let hours = i64::try_from(hours).unwrap_or(i64::MAX);

@@ -5,7 +5,7 @@
 use super::protective_rights::ProtectiveRights;
 use super::{ADDED, Change, Direction, REMOVED, Step};
 use crate::bundle::{Bundle, CONSOLE, EnrolledPasskey, View};
-use tally_domain::{Edition, Phrase, Text, coded, phrase};
+use tally_domain::{EditionRule, Phrase, Text, coded, phrase};
 
 use Direction::{Permissive, Restrictive};
 
@@ -64,8 +64,8 @@ pub(super) fn changes(active: &Bundle, next: &Bundle, rights: &ProtectiveRights<
             );
         }
         let has_passkey = |one: &EnrolledPasskey| {
-            let id_matters =
-                edition >= Edition::Three || !rights.held_through_passkeys(active, |user| *user == one.user).is_empty();
+            let id_matters = edition.has(EditionRule::MoreTimeLockedChanges)
+                || !rights.held_through_passkeys(active, |user| *user == one.user).is_empty();
             counterpart
                 .is_some_and(|counterpart| counterpart.passkeys.iter().any(|other| covers(other, one, id_matters)))
         };

@@ -4,7 +4,7 @@ use super::{Change, Direction, Step};
 use crate::bundle::tables::LIMIT;
 use crate::bundle::{Asset, Bundle, Cap, GroupBy, LIMITS, Limit, Scope, format_duration};
 use tally_domain::facts::Amount;
-use tally_domain::{ClientId, Currency, Edition, Text, coded};
+use tally_domain::{ClientId, Currency, EditionRule, Text, coded};
 
 use Direction::{Permissive, Restrictive};
 
@@ -112,7 +112,7 @@ fn renames_asset(limit: &Limit, old: &Bundle, new: &Bundle) -> bool {
 
 /// Whether the limit counts by bank account, and only one of the bundles has edition 1, which takes accounts as written.
 fn renames_accounts(limit: &Limit, old: &Bundle, new: &Bundle) -> bool {
-    (old.edition() == Edition::One) != (new.edition() == Edition::One)
+    old.edition().lacks(EditionRule::CanonicalBankAccounts) != new.edition().lacks(EditionRule::CanonicalBankAccounts)
         && limit.by.contains(&GroupBy::To)
         && new.full_rules().iter().any(|rule| rule.actions().contains(&"sign_payment"))
         && limit.scope.asset.as_deref().is_none_or(|asset| Currency::parse(asset).is_some())

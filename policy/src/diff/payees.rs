@@ -3,7 +3,7 @@
 use super::{Change, Direction, join_first};
 use crate::bundle::{Bundle, ListEntry};
 use std::collections::{BTreeMap, BTreeSet};
-use tally_domain::{Edition, Text, coded};
+use tally_domain::{EditionRule, Text, coded};
 
 /// The path under which changes to payee names are reported. A payee's name applies to all lists, not to one file.
 pub const LISTS: &str = "lists";
@@ -27,7 +27,7 @@ pub(super) fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
     let named: Vec<_> =
         new.payee_names.iter().filter(|(payee, name)| old.payee_names.get(*payee) != Some(*name)).collect();
     // An entry that is on no list has no name that could mislead. From edition 3 on, deny-lists name nobody.
-    let gives_names = |list: &str| old.edition() < Edition::Three || !new.is_deny_list(list);
+    let gives_names = |list: &str| old.edition().lacks(EditionRule::DenyListsNameNobody) || !new.is_deny_list(list);
     let lists: Vec<_> = new.lists.iter().filter(|(name, _)| gives_names(name)).collect();
     let is_listed = |payee: &ListEntry| lists.iter().any(|(_, entries)| entries.contains(payee));
     let unnamed = old.payee_names.keys().filter(|payee| !new.payee_names.contains_key(*payee) && is_listed(payee));

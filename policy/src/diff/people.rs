@@ -7,7 +7,7 @@ use super::{Change, Direction, Step};
 use crate::bundle::tables::{ADMIN, APPROVER, GROUP, Table};
 use crate::bundle::{Admins, Approver, Bundle, GROUPS, ROSTER};
 use std::collections::BTreeSet;
-use tally_domain::{ApproverName, ClientId, Edition, Text, coded};
+use tally_domain::{ApproverName, ClientId, Edition, EditionRule, Text, coded};
 
 use Direction::{Permissive, Restrictive};
 
@@ -46,7 +46,7 @@ pub(super) fn approvers(old: &Bundle, new: &Bundle, rights: &ProtectiveRights<'_
         }
         let (Some(before), Some(after)) = (before, after) else { continue };
         let is_bound = new.groups.is_device_bound(name);
-        if old.edition() >= Edition::Three && old.groups.is_device_bound(name) != is_bound {
+        if old.edition().has(EditionRule::DeviceBoundPasskeys) && old.groups.is_device_bound(name) != is_bound {
             let (direction, verb) = if is_bound {
                 (Restrictive, coded!("group.now", "now"))
             } else {
@@ -85,7 +85,7 @@ pub(super) fn approvers(old: &Bundle, new: &Bundle, rights: &ProtectiveRights<'_
 /// The change in which `users` leave `group`. From edition 3 on, leaving one's last device-bound group enables any
 /// passkey that was refused for having become synced. That is permissive if the passkey can still approve or sign.
 fn leaving(old: &Bundle, new: &Bundle, group: &str, users: &BTreeSet<ApproverName>, description: Text) -> Change {
-    let was_bound = old.edition() >= Edition::Three && old.groups.is_device_bound(group);
+    let was_bound = old.edition().has(EditionRule::DeviceBoundPasskeys) && old.groups.is_device_bound(group);
     let passkeys = new.console().into_iter().flat_map(|console| &console.passkeys);
     let unbound: BTreeSet<_> = passkeys
         .filter(|one| was_bound && users.contains(&one.user) && new.groups.device_bound_group(&one.user).is_none())
@@ -118,7 +118,7 @@ fn approver(
             "now operates {clients}, and cannot approve their requests",
             clients = join_names(added.iter())
         );
-        all.push(if edition >= Edition::Three {
+        all.push(if edition.has(EditionRule::MoreTimeLockedChanges) {
             let description =
                 coded!("person.protects", "{description}, but can freeze, unfreeze, veto and cancel as them");
             change(Permissive, description).may_restrict(true)

@@ -11,7 +11,7 @@ use crate::bundle::name_use::SetName;
 use crate::bundle::rules::{Effect, Rule};
 use std::collections::BTreeSet;
 use tally_domain::roster::RosterClient;
-use tally_domain::{ApproverName, ClientId, Edition};
+use tally_domain::{ApproverName, ClientId, Edition, EditionRule};
 
 /// A client that may lose the right to freeze or veto.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,7 +49,10 @@ impl<'a> ProtectiveRights<'a> {
                 holders.extend(candidates.filter(|holder| holder.is_allowed_by(old.rules.list())));
             }
         }
-        Self { holders, covers_passkeys: editions.iter().any(|edition| *edition >= Edition::Three) }
+        Self {
+            holders,
+            covers_passkeys: editions.iter().any(|edition| edition.has(EditionRule::MoreTimeLockedChanges)),
+        }
     }
 
     /// The freeze and veto rights that may depend on this rule.
@@ -69,8 +72,10 @@ impl<'a> ProtectiveRights<'a> {
         let mut affected = BTreeSet::new();
         for rule in old.rules.list().iter().chain(new.rules.list()).filter(|rule| group.is_mentioned_in(rule)) {
             let reaches_others = rule.entities("Client").contains(&client.as_str()) && group.is_tested_for_others(rule);
-            let is_reached =
-                |holder: &&Holder<'_>| holder.before.id == *client || reaches_others && holder.edition >= Edition::Four;
+            let is_reached = |holder: &&Holder<'_>| {
+                holder.before.id == *client
+                    || reaches_others && holder.edition.has(EditionRule::RestrictionsLiftNoDenial)
+            };
             let holders = self.holders.iter().filter(is_reached).filter(|holder| holder.depends_on(rule));
             affected.extend(holders.map(Holder::right));
         }

@@ -5,8 +5,8 @@ use crate::bundle::actions;
 use crate::bundle::rules::expression::{Clause, operation};
 use crate::bundle::rules::{Rule, can_fail};
 use serde_json::Value;
-use tally_domain::Edition;
 use tally_domain::roster::RosterClient;
+use tally_domain::{Edition, EditionRule};
 
 /// Whether a rule or expression is true for all, possibly some, or none of the requests. `Always` and `Never` also say
 /// that evaluating it cannot fail.
@@ -33,7 +33,15 @@ pub fn rule_matches(rule: &Rule, client: &RosterClient, action: &str, edition: E
 /// Whether the rule matches this client's requests for this action on one resource, given by its entity type and ID.
 /// It ignores action groups, and only advises clients.
 pub fn rule_matches_on(rule: &Rule, client: &RosterClient, action: &str, resource: (&str, &str)) -> Holds {
-    evaluate(rule, &PartialRequest { client, action, edition: Edition::Four, resource: Some(resource) })
+    evaluate(
+        rule,
+        &PartialRequest {
+            client,
+            action,
+            edition: EditionRule::RestrictionsLiftNoDenial.since(),
+            resource: Some(resource),
+        },
+    )
 }
 
 fn evaluate(rule: &Rule, request: &PartialRequest<'_>) -> Holds {
@@ -79,7 +87,7 @@ struct PartialRequest<'a> {
 
 impl PartialRequest<'_> {
     fn is_sound(&self) -> bool {
-        self.edition >= Edition::Four
+        self.edition.has(EditionRule::RestrictionsLiftNoDenial)
     }
 
     fn scope(&self, variable: &str, ast: &Value) -> Holds {

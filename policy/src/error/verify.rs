@@ -2,7 +2,7 @@
 
 use super::BundleError;
 use tally_domain::time::format_duration;
-use tally_domain::{ClusterId, Coded, Digest, Edition, Text, UnixMillis};
+use tally_domain::{ClusterId, Coded, Digest, Edition, EditionRule, Text, UnixMillis};
 
 /// Why a signed bundle fails verification.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -17,7 +17,7 @@ pub enum BundleVerifyError {
     /// The signed bundle exceeds the size limit of its own edition, or of its predecessor's.
     #[error(
         "with its signatures, the bundle has {bytes} bytes, but bundle edition {edition} allows {limit}; shorten its lists{}",
-        if *.edition < Edition::Three { ", or first activate a bundle with `edition = 3`, which allows 16 MiB" } else { "" }
+        if .edition.lacks(EditionRule::LargeBundles) { ", or first activate a bundle with `edition = 3`, which allows 16 MiB" } else { "" }
     )]
     TooLarge {
         /// The size of the signed bundle.

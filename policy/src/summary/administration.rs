@@ -6,11 +6,11 @@ use crate::request::{DecisionRequest, DomainDetail, PolicyAction};
 use std::collections::BTreeSet;
 use tally_domain::key::end::KeyShape;
 use tally_domain::token::DomainFacts;
-use tally_domain::{Edition, FreezeName, KekChange, KeyName, Scope};
+use tally_domain::{EditionRule, FreezeName, KekChange, KeyName, Scope};
 
 /// Returns the text for an administrative request. Returns `None` for other requests, and before edition 3.
 pub(super) fn text(bundle: &Bundle, request: &DecisionRequest<'_>) -> Option<String> {
-    if bundle.edition() < Edition::Three {
+    if bundle.edition().lacks(EditionRule::DualControl) {
         return None;
     }
     let key = request.key;

@@ -3,8 +3,8 @@
 use super::{Layout, amount_text, attribution_suffix, sanitize, wording::wording};
 use crate::bundle::{Bundle, Call, Value};
 use std::fmt::Write as _;
-use tally_domain::Edition;
 use tally_domain::facts::{Amount, AssetRef};
+use tally_domain::{Edition, EditionRule};
 
 pub(super) fn call(bundle: &Bundle, layout: Layout, call: &Call<'_>) -> String {
     let mut text = format!("{} of {} on {}", sanitize(&call.action()), sanitize(call.to), sanitize(call.chain));
@@ -49,7 +49,9 @@ fn format_value(edition: Edition, layout: Layout, value: &Value) -> String {
         Value::Address(text) | Value::Text(text) => layout.client_words(text),
         Value::Bool(b) => b.to_string(),
         Value::Long(n) => n.to_string(),
-        Value::Units { amount, symbol, .. } if edition >= Edition::Two && *amount == Amount::MAX => {
+        Value::Units { amount, symbol, .. }
+            if edition.has(EditionRule::MaximumShownAsAll) && *amount == Amount::MAX =>
+        {
             format!("all {symbol} (the largest number)")
         }
         Value::Units { amount, symbol, decimals } => format!("{} {symbol}", amount.format(*decimals)),

@@ -9,7 +9,7 @@ use crate::transfers::{Flow, Transfer, Transfers, path_text};
 use tally_domain::facts::{
     Amount, AssetRef, CANCEL_NONCE, CLOSE_ACCOUNT, Delegation, Payee, SpendFacts, SpendTerms, TRANSFER,
 };
-use tally_domain::{Edition, KeyName};
+use tally_domain::{EditionRule, KeyName};
 
 /// Lock times below this are block heights, and the rest are Unix times.
 const LOCKTIME_THRESHOLD: u32 = 500_000_000;
@@ -34,7 +34,7 @@ pub(super) fn spend(bundle: &Bundle, layout: Layout, key: &KeyName, spend: &Spen
         }),
     );
     parts.extend(spend.memos.iter().map(|memo| format!("memo: {}", layout.client_words(memo))));
-    if bundle.edition() >= Edition::Three {
+    if bundle.edition().has(EditionRule::PlainApprovalText) {
         parts.extend(spend.hints.iter().map(|hint| format!("hint: {}", sanitize(hint))));
     }
     parts.join("; ")

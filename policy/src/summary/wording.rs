@@ -2,7 +2,7 @@
 //! phrases never change.
 
 use crate::bundle::Bundle;
-use tally_domain::Edition;
+use tally_domain::EditionRule;
 
 /// One edition's phrases.
 pub(super) struct Wording {
@@ -64,8 +64,5 @@ const EDITION_3: Wording = Wording {
 
 /// The phrases of the bundle's edition.
 pub(super) fn wording(bundle: &Bundle) -> &'static Wording {
-    match bundle.edition() {
-        Edition::One | Edition::Two => &EDITIONS_1_AND_2,
-        Edition::Three | Edition::Four => &EDITION_3,
-    }
+    if bundle.edition().has(EditionRule::PlainApprovalText) { &EDITION_3 } else { &EDITIONS_1_AND_2 }
 }

@@ -3,12 +3,13 @@
 use super::{Definitions, LimitToml, Scope};
 use crate::bundle::actions::{self, Class, FEE, FORWARD};
 use crate::bundle::{ListEntry, any_address};
-use tally_domain::{Currency, Edition, Phrase, phrase};
+use tally_domain::{Currency, EditionRule, Phrase, phrase};
 
 /// Why no request ever counts against a limit with this scope; `None` if one can.
 pub(super) fn why_never_applies(scope: &Scope, definitions: &Definitions<'_>) -> Option<Phrase> {
     let action = scope.action.as_deref();
-    let may_forward = action.is_none() && scope.domain.is_some() && definitions.warnings.edition() >= Edition::Three;
+    let may_forward =
+        action.is_none() && scope.domain.is_some() && definitions.warnings.edition().has(EditionRule::CardForwards);
     if action == Some(FORWARD) || scope.route.is_some() || may_forward {
         return why_no_forward_counts(scope, definitions);
     }

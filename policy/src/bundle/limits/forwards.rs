@@ -5,18 +5,23 @@ use crate::bundle::actions::{self, FORWARD};
 use crate::bundle::warnings::Warnings;
 use crate::bundle::{LIMITS, Routes};
 use crate::error::{BundleError, Problem};
-use tally_domain::Edition;
+use tally_domain::EditionRule;
 use tally_routes::Route;
 
 impl Reader<'_> {
     /// Refuses what nodes of earlier versions cannot read, unless the bundle has edition 3.
     pub(super) fn check_edition(&self, row: &LimitToml) -> Result<(), BundleError> {
         let is_new_action = |name: &str| {
-            name == actions::FEE || actions::built_in(name).is_some_and(|action| action.since >= Edition::Three)
+            name == actions::FEE
+                || actions::built_in(name).is_some_and(|action| action.since.has(EditionRule::LimitsOnFeesAndForwards))
         };
         let action = row.action.as_ref().filter(|action| is_new_action(action.get_ref()));
         let by = row.by.iter().find(|by| GroupBy::parse(by.get_ref()).is_some_and(GroupBy::is_of_forward));
-        match action.or(row.route.as_ref()).or(by).filter(|_| self.definitions.warnings.edition() < Edition::Three) {
+        match action
+            .or(row.route.as_ref())
+            .or(by)
+            .filter(|_| self.definitions.warnings.edition().lacks(EditionRule::LimitsOnFeesAndForwards))
+        {
             Some(given) => {
                 let what = match given.get_ref().as_str() {
                     actions::SIGN_BIP137 | actions::PROVE_RESERVES | actions::SIGN_TRIAL => {

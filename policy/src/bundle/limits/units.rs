@@ -8,7 +8,7 @@ use super::{Cap, Limit};
 use crate::bundle::{Bundle, LIMITS};
 use crate::error::{BundleError, Problem};
 use std::collections::BTreeMap;
-use tally_domain::{Edition, LimitId};
+use tally_domain::{Edition, EditionRule, LimitId};
 
 /// The limits whose unit is not the one that `assets.toml` gives, with the decimals that they count in.
 pub type LimitDecimals = BTreeMap<LimitId, u8>;
@@ -39,7 +39,8 @@ impl Bundle {
                 && other.scope.asset == limit.scope.asset
                 && other.scope.currency == limit.scope.currency
         };
-        let earlier = previous.limits.iter().find(is_same).filter(|_| self.edition() >= Edition::Four)?;
+        let earlier =
+            previous.limits.iter().find(is_same).filter(|_| self.edition().has(EditionRule::InheritedUnits))?;
         limit.cap.with_decimals(earlier.cap.decimals()?)
     }
 
@@ -78,7 +79,7 @@ pub(crate) fn apply_decimals(
     edition: Edition,
 ) -> Result<(), BundleError> {
     for (id, decimals) in header {
-        let limit = limits.iter_mut().find(|limit| limit.id == *id && edition >= Edition::Four);
+        let limit = limits.iter_mut().find(|limit| limit.id == *id && edition.has(EditionRule::InheritedUnits));
         let limit = limit.filter(|limit| limit.scope.currency.is_none()).ok_or_else(wrong_header)?;
         limit.cap = limit.cap.with_decimals(*decimals).filter(|cap| *cap != limit.cap).ok_or_else(wrong_header)?;
     }

@@ -3,7 +3,7 @@
 
 use crate::bundle::address_in;
 use tally_domain::account::BadIban;
-use tally_domain::{Account, Edition};
+use tally_domain::{Account, EditionRule};
 
 /// A word with at least this many characters after `0x` is taken for an address. No real name looks like that.
 const ADDRESS_MIN_CHARS: usize = 20;
@@ -62,7 +62,10 @@ fn is_address(word: &str) -> bool {
 pub(crate) fn is_base58_or_bech32(word: &str) -> bool {
     let is_long = word.len() >= BASE58_MIN_CHARS && word.bytes().all(|b| b.is_ascii_alphanumeric());
     let is_iban = has_iban_prefix(word) && word.len() <= IBAN_MAX_CHARS;
-    is_long && !is_iban && (word.contains(|c: char| c.is_ascii_digit()) || address_in(Edition::Two, word).is_some())
+    is_long
+        && !is_iban
+        && (word.contains(|c: char| c.is_ascii_digit())
+            || address_in(EditionRule::BitcoinAndSolana.since(), word).is_some())
 }
 
 /// Whether the word starts like an IBAN, with two letters and two digits.

@@ -4,9 +4,9 @@ use crate::bundle::actions::{self, CONSOLIDATE, DELEGATE_RESOURCE, FUND_DEPOSIT}
 use crate::bundle::durations::milliseconds;
 use crate::error::Problem;
 use cedar_policy::{ActionConstraint, Policy};
-use tally_domain::Edition;
 use tally_domain::approval::APPROVAL_WINDOW_MAX_MS;
 use tally_domain::time::APPROVED_INTENT_VALIDITY_MAX_MS;
+use tally_domain::{Edition, EditionRule};
 
 /// The name of the annotation.
 pub(super) const ANNOTATION: &str = "approval_window";
@@ -15,7 +15,7 @@ pub(super) const ANNOTATION: &str = "approval_window";
 pub(super) fn read(policy: &Policy, edition: Edition) -> Result<u64, Problem> {
     let Some(text) = policy.annotation(ANNOTATION) else { return Ok(APPROVED_INTENT_VALIDITY_MAX_MS) };
     let misplaced = |needs| Err(Problem::ApprovalWindow { needs });
-    if edition < Edition::Three {
+    if edition.lacks(EditionRule::ApprovalWindows) {
         return misplaced("`edition = 3` in bundle.toml");
     }
     if policy.annotation("approvals").is_none() {

@@ -14,7 +14,9 @@ use crate::bundle::vocabulary::{
 use crate::bundle::{ArgType, ListEntry, has_bad_checksum, is_invisible, network_in};
 use crate::error::Problem;
 use serde_json::Value;
-use tally_domain::{Backing, Currency, Edition, ExactHsmScheme, ExactNetwork, ExactPurpose, Phrase, Scheme, phrase};
+use tally_domain::{
+    Backing, Currency, Edition, EditionRule, ExactHsmScheme, ExactNetwork, ExactPurpose, Phrase, Scheme, phrase,
+};
 
 /// The prefix of a bank's proprietary codes.
 const PROPRIETARY: &str = "Prtry:";
@@ -124,8 +126,10 @@ impl Definitions<'_> {
                 Some(Finding { problem: non_canonical.unwrap_or(unknown.problem), ..unknown })
             }
             Form::Method | Form::AllowanceMethod => {
-                let is_spend_method = SPEND_METHODS.contains(&text) && self.warnings.edition() >= Edition::Two
-                    || EDITION_THREE_METHODS.contains(&text) && self.warnings.edition() >= Edition::Three;
+                let is_spend_method = SPEND_METHODS.contains(&text)
+                    && self.warnings.edition().has(EditionRule::BitcoinAndSolana)
+                    || EDITION_THREE_METHODS.contains(&text)
+                        && self.warnings.edition().has(EditionRule::MoreSolanaInstructions);
                 let decoded = METHODS.contains(&text) || is_spend_method || self.contracts.has_method(text);
                 let known = "the decoded methods are `transfer`, `transferFrom`, `approve` and others (see the \
                      schema), and the functions of the contracts in contracts.toml";
@@ -144,7 +148,7 @@ impl Definitions<'_> {
                 text.is_empty() || Currency::parse(text).is_some(),
                 "currency",
                 "currencies are ISO 4217 codes such as `EUR`, or an empty string",
-                Edition::Two,
+                EditionRule::MistakesAreErrors.since(),
             ),
             Form::Backing | Form::Scheme | Form::Purpose => {
                 let (exists, what, known) = key_attribute(form, text, self.warnings.edition());
@@ -215,14 +219,22 @@ impl Definitions<'_> {
             ),
         };
         let wrong = others.contains(&method) && !self.contracts.has_method(method);
-        wrong.then(|| Finding::new(method, Problem::Value { what, given: method.into(), want }, Edition::Two))
+        wrong.then(|| {
+            Finding::new(
+                method,
+                Problem::Value { what, given: method.into(), want },
+                EditionRule::MistakesAreErrors.since(),
+            )
+        })
     }
 
     /// Warns about a known type of typed data that is misspelled, or is decided under another action.
     fn check_known_type(&self, text: &str) -> Option<Finding> {
         let (written, action) = *TYPES.iter().find(|(name, _)| name.eq_ignore_ascii_case(text))?;
         let problem = match action {
-            Some(action) if self.warnings.edition() >= Edition::Two => Problem::TypeOfOtherAction { written, action },
+            Some(action) if self.warnings.edition().has(EditionRule::MoreTypedData) => {
+                Problem::TypeOfOtherAction { written, action }
+            }
             _ if written != text => Problem::TypeCaseMismatch { given: text.into(), written },
             _ => return None,
         };
@@ -244,10 +256,16 @@ impl<'a> Literal<'a> {
 fn check_canonical(text: &str, what: Phrase, canonical: Option<String>, want: &'static str) -> Option<Finding> {
     match canonical {
         Some(written) if written == text => None,
-        Some(written) => {
-            Some(Finding::new(text, Problem::NonCanonical { what, given: text.into(), written }, Edition::Two))
-        }
-        None => Some(Finding::new(text, Problem::Value { what, given: text.into(), want }, Edition::Two)),
+        Some(written) => Some(Finding::new(
+            text,
+            Problem::NonCanonical { what, given: text.into(), written },
+            EditionRule::MistakesAreErrors.since(),
+        )),
+        None => Some(Finding::new(
+            text,
+            Problem::Value { what, given: text.into(), want },
+            EditionRule::MistakesAreErrors.since(),
+        )),
     }
 }
 
@@ -313,15 +331,24 @@ fn check_typed_value(text: &str, alternatives: &[&str]) -> Option<Finding> {
     if path.contains(char::is_whitespace) {
         let want = "`path=value`, without spaces before the `=`";
         let problem = Problem::Value { what: "typed data value", given: text.into(), want };
-        return Some(Finding::new(text, problem, Edition::Two));
+        return Some(Finding::new(text, problem, EditionRule::MistakesAreErrors.since()));
     }
     if has_bad_checksum(value) {
-        return Some(Finding::new(text, Problem::Checksum { given: value.into() }, Edition::Two));
+        return Some(Finding::new(
+            text,
+            Problem::Checksum { given: value.into() },
+            EditionRule::MistakesAreErrors.since(),
+        ));
     }
     let written = format!("{path}={}", canonical::typed_data_value(value)?);
     let lists_canonical_form = alternatives.contains(&written.as_str());
-    (!lists_canonical_form)
-        .then(|| Finding::new(text, Problem::NonCanonicalTypedValue { given: text.into(), written }, Edition::Two))
+    (!lists_canonical_form).then(|| {
+        Finding::new(
+            text,
+            Problem::NonCanonicalTypedValue { given: text.into(), written },
+            EditionRule::MistakesAreErrors.since(),
+        )
+    })
 }
 
 /// Returns the form of a contract call argument, or `None` if literals are not checked against its type.

@@ -7,7 +7,7 @@ use super::expression::{operands, operation, parts, path};
 use crate::bundle::DAY_MS;
 use crate::bundle::vocabulary::{Form, field_form};
 use serde_json::Value;
-use tally_domain::Edition;
+use tally_domain::{Edition, EditionRule};
 
 /// The operators and functions that have a result for all operands of the right types.
 const TOTAL: [&str; 39] = [
@@ -68,7 +68,7 @@ const DATETIME_MAX: i128 = 10_000 * 366 * DAY;
 
 /// Whether evaluating the expression may fail, by the analysis of this edition.
 pub(crate) fn can_fail(expression: &Value, edition: Edition) -> bool {
-    if edition < Edition::Four {
+    if edition.lacks(EditionRule::RestrictionsLiftNoDenial) {
         return has_integer_arithmetic(expression);
     }
     parts(expression).any(|part| match operation(part) {

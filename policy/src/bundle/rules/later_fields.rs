@@ -4,37 +4,37 @@
 
 use crate::error::{BundleError, Problem};
 use serde_json::Value;
-use tally_domain::Edition;
+use tally_domain::{Edition, EditionRule};
 
-/// The record and the name of each field, and the first edition that has it.
-const LATER_FIELDS: [(&str, &str, Edition); 7] = [
-    ("tx", "from_path", Edition::Three),
-    ("tx", "to_path", Edition::Three),
-    ("tx", "network_fee_units", Edition::Three),
-    ("tx", "to_program", Edition::Three),
-    ("opaque", "instructions", Edition::Three),
-    ("opaque", "value", Edition::Four),
-    ("opaque", "fee", Edition::Four),
+/// The record and the name of each field, and the rule that adds it.
+const LATER_FIELDS: [(&str, &str, EditionRule); 7] = [
+    ("tx", "from_path", EditionRule::OwnAddresses),
+    ("tx", "to_path", EditionRule::OwnAddresses),
+    ("tx", "network_fee_units", EditionRule::OwnAddresses),
+    ("tx", "to_program", EditionRule::ProgramPayees),
+    ("opaque", "instructions", EditionRule::OpaqueInstructions),
+    ("opaque", "value", EditionRule::OpaqueOutlay),
+    ("opaque", "fee", EditionRule::OpaqueOutlay),
 ];
 
 /// The declarations of those fields in the schema.
-const DECLARATIONS: [(&str, Edition); 3] = [
+const DECLARATIONS: [(&str, EditionRule); 3] = [
     (
         "from_path: String,\n            to_path: String,\n            network_fee_units: Long,\n            to_program: Bool,",
-        Edition::Three,
+        EditionRule::OwnAddresses,
     ),
-    (", instructions: Set<String>", Edition::Three),
-    (", value?: decimal, fee?: decimal", Edition::Four),
+    (", instructions: Set<String>", EditionRule::OpaqueInstructions),
+    (", value?: decimal, fee?: decimal", EditionRule::OpaqueOutlay),
 ];
 
 /// Whether the rules of this edition see the field.
 pub(crate) fn is_visible(record: &str, field: &str, edition: Edition) -> bool {
-    !LATER_FIELDS.into_iter().any(|(of, name, since)| edition < since && (of, name) == (record, field))
+    !LATER_FIELDS.into_iter().any(|(of, name, rule)| edition.lacks(rule) && (of, name) == (record, field))
 }
 
 /// Removes the fields that this edition lacks from a schema's text.
 pub(crate) fn without_later_fields(schema: &str, edition: Edition) -> String {
-    let later = DECLARATIONS.into_iter().filter(|(_, since)| edition < *since);
+    let later = DECLARATIONS.into_iter().filter(|(_, rule)| edition.lacks(*rule));
     later.fold(schema.to_owned(), |text, (declaration, _)| text.replacen(declaration, "", 1))
 }
 
@@ -45,8 +45,10 @@ pub(crate) fn explain_later_field(error: BundleError, has_prices: bool, edition:
         return BundleError { problem: Problem::ValueWithoutPrices, ..error };
     }
     let is_named = |record, field| message.contains(&format!("attribute `{record}.{field}`"));
-    match LATER_FIELDS.into_iter().find(|(record, field, since)| edition < *since && is_named(*record, *field)) {
-        Some((_, what, Edition::Four)) => BundleError { problem: Problem::NeedsEditionFour { what }, ..error },
+    match LATER_FIELDS.into_iter().find(|(record, field, rule)| edition.lacks(*rule) && is_named(*record, *field)) {
+        Some((_, what, EditionRule::OpaqueOutlay)) => {
+            BundleError { problem: Problem::NeedsEditionFour { what }, ..error }
+        }
         Some((_, field, _)) => BundleError { problem: Problem::SettingNeedsEditionThree { field }, ..error },
         None => error,
     }

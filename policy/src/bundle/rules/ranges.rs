@@ -4,7 +4,7 @@ use super::comparisons::Literal;
 use super::references::Finding;
 use crate::bundle::vocabulary::Form;
 use crate::error::Problem;
-use tally_domain::Edition;
+use tally_domain::EditionRule;
 
 /// Reports a comparison that is always true or always false over the field's range, such as `context.now.hour > 25`.
 /// `form` describes the field's possible values, and `swapped` means that the literal is the left operand.
@@ -38,7 +38,7 @@ pub(super) fn range(form: Form, path: &[&str], operator: &str, literal: Literal<
         _ => (!(from..=to).contains(&n)).then_some("never"),
     }?;
     let condition = format!("context.{} {op} {display}", path.join("."));
-    Some(Finding::new(&display, Problem::Range { condition, holds, range }, Edition::Two))
+    Some(Finding::new(&display, Problem::Range { condition, holds, range }, EditionRule::MistakesAreErrors.since()))
 }
 
 /// Normalizes the operator so that the field is on its left.

@@ -11,7 +11,7 @@ use crate::error::Problem;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use tally_domain::roster::Roster;
-use tally_domain::{Account, Edition, phrase};
+use tally_domain::{Account, Edition, EditionRule, phrase};
 
 /// The parts of a bundle that rules can refer to.
 pub(crate) struct Definitions<'a> {
@@ -47,7 +47,7 @@ pub(super) fn findings(rule: &Value, definitions: &Definitions<'_>) -> Vec<Findi
     found.extend(super::set_comparisons::findings(rule));
     found.extend(super::risk_providers::findings(rule, definitions.risk_providers));
     if definitions.has_prices && super::risk_providers::detects(rule, VALUE) {
-        found.push(Finding::new("", Problem::ValuePresenceTest, Edition::Four));
+        found.push(Finding::new("", Problem::ValuePresenceTest, EditionRule::Prices.since()));
     }
     found
 }
@@ -105,39 +105,37 @@ impl Definitions<'_> {
             // Older nodes cannot load such a rule. Requiring the action's edition stops the bundle from locking them
             // out.
             "Action" => {
-                let problem = match actions::built_in(id).filter(|action| self.warnings.edition() < action.since)?.since
-                {
-                    Edition::One | Edition::Two => Problem::NeedsEditionTwo {
-                        what: "a rule for `retire_key`, `destroy_key` or new shares (refresh, repair, reshare)",
-                    },
-                    Edition::Three
-                        if matches!(id, actions::SIGN_BIP137 | actions::PROVE_RESERVES | actions::SIGN_TRIAL) =>
-                    {
+                actions::built_in(id).filter(|action| self.warnings.edition() < action.since)?;
+                let problem = match id {
+                    "retire_key" | "destroy_key" | "refresh_key" | "repair_key" | "reshare_key" => {
+                        Problem::NeedsEditionTwo {
+                            what: "a rule for `retire_key`, `destroy_key` or new shares (refresh, repair, reshare)",
+                        }
+                    }
+                    actions::SIGN_BIP137 | actions::PROVE_RESERVES | actions::SIGN_TRIAL => {
                         Problem::NeedsEditionThree {
                             what: "a rule for `sign_bip137`, `prove_reserves` or `sign_trial`",
                         }
                     }
-                    Edition::Three
-                        if matches!(id, actions::CONSOLIDATE | actions::FUND_DEPOSIT | actions::DELEGATE_RESOURCE) =>
-                    {
+                    actions::CONSOLIDATE | actions::FUND_DEPOSIT | actions::DELEGATE_RESOURCE => {
                         Problem::NeedsEditionThree {
                             what: "a rule for `consolidate`, `fund_deposit` or `delegate_resource`",
                         }
                     }
-                    Edition::Three if id == actions::SIGN_JWT => {
-                        Problem::NeedsEditionThree { what: "a rule for `sign_jwt`" }
+                    actions::SIGN_JWT => Problem::NeedsEditionThree { what: "a rule for `sign_jwt`" },
+                    "import_key" | actions::FORWARD | actions::EXPORT | actions::UPDATE_CARD => {
+                        Problem::NeedsEditionThree {
+                            what: "a rule for `import_key`, `forward`, `export` or `update_card`",
+                        }
                     }
-                    Edition::Three => Problem::NeedsEditionThree {
-                        what: "a rule for `import_key`, `forward`, `export` or `update_card`",
-                    },
-                    Edition::Four => Problem::NeedsEditionFour { what: "a rule for this action" },
+                    _ => Problem::NeedsEditionFour { what: "a rule for this action" },
                 };
                 return Some(Finding::new(id, problem, Edition::One));
             }
             "Key" => return self.check_key_name(id),
             "Domain" if valid_name(id).is_none() => {
                 let problem = Problem::Value { what: "token domain name", given: id.into(), want: NAME_FORM };
-                return Some(Finding::new(id, problem, Edition::Two));
+                return Some(Finding::new(id, problem, EditionRule::MistakesAreErrors.since()));
             }
             _ => return None,
         };
@@ -149,13 +147,13 @@ impl Definitions<'_> {
         let is_wildcard = id == "*";
         if !is_wildcard && valid_name(id).is_none() {
             let problem = Problem::Value { what: "key name", given: id.into(), want: NAME_FORM };
-            return Some(Finding::new(id, problem, Edition::Two));
+            return Some(Finding::new(id, problem, EditionRule::MistakesAreErrors.since()));
         }
         let Some(other) = self.keys.case_variant(id) else {
             return self.keys.likely_typo(id).map(|problem| Finding::warning(id, problem));
         };
         let problem = Problem::KeyCaseConflict { given: id.into(), other: other.into() };
-        Some(Finding::new(id, problem, Edition::Two))
+        Some(Finding::new(id, problem, EditionRule::MistakesAreErrors.since()))
     }
 }
 
@@ -180,7 +178,7 @@ fn address(edition: Edition, id: &str) -> Option<Problem> {
             given: id.into(),
             written: canonical,
         }),
-        None if edition < Edition::Two || id.starts_with("0x") => {
+        None if edition.lacks(EditionRule::BitcoinAndSolana) || id.starts_with("0x") => {
             Some(address_problem(edition, "lower-case address", id))
         }
         None => Some(address_problem(edition, "address", id)),
@@ -195,7 +193,7 @@ fn account(id: &str) -> Option<Finding> {
     };
     match (Account::parse(id), iban(id)) {
         (Some(account), _) if account.as_str() == id => None,
-        (Some(account), _) => Some(Finding::new(id, spelling(account), Edition::Two)),
+        (Some(account), _) => Some(Finding::new(id, spelling(account), EditionRule::MistakesAreErrors.since())),
         (None, Some(account)) => Some(Finding::new(id, spelling(account), Edition::One)),
         (None, None) => {
             let problem = Problem::Value { what: "bank account", given: id.into(), want: ACCOUNT_FORM };

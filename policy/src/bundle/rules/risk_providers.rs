@@ -5,13 +5,13 @@ use super::references::Finding;
 use crate::bundle::{RiskProvider, RiskProviders};
 use crate::error::Problem;
 use serde_json::Value;
-use tally_domain::Edition;
+use tally_domain::EditionRule;
 
 /// Returns all problems in a rule's use of risk providers. The rule is given as Cedar JSON.
 pub(super) fn findings(rule: &Value, providers: &RiskProviders) -> Vec<Finding> {
     let mut found = Vec::new();
     if providers.keys().any(|name| detects(rule, name.as_str())) {
-        found.push(Finding::new("", Problem::AttestationPresenceTest, Edition::Two));
+        found.push(Finding::new("", Problem::AttestationPresenceTest, EditionRule::RiskProviders.since()));
     } else if !providers.is_empty() {
         collect(rule, providers, &mut found);
     }
@@ -77,7 +77,7 @@ fn unknown_literals(operator: &str, operands: &Value, providers: &RiskProviders)
     let unknown = |what, literal: &str| Problem::UnknownName { what, name: literal.into(), known: "see sources.toml" };
     let check = |literal: &str| match field {
         "verdict" if provider.verdicts.iter().all(|known| known.as_str() != literal) => {
-            Some(Finding::new(literal, unknown("verdict", literal), Edition::Two))
+            Some(Finding::new(literal, unknown("verdict", literal), EditionRule::RiskProviders.since()))
         }
         // Only a warning, so that a scoring model can be removed from `sources.toml` without editing the rules.
         "model" if provider.models.iter().all(|known| known.as_str() != literal) => {
@@ -110,7 +110,7 @@ fn out_of_range(operator: &str, operands: &Value, providers: &RiskProviders) -> 
     let is_constant = [given.clamp(0, max), max].into_iter().all(|score| holds(score) == Some(at_zero));
     let want = "the comparison has the same result for every score from 0 to the `max_score` in sources.toml";
     let problem = Problem::Value { what: "bound for a score", given: given.to_string(), want };
-    is_constant.then(|| Finding::new(&given.to_string(), problem, Edition::Two))
+    is_constant.then(|| Finding::new(&given.to_string(), problem, EditionRule::RiskProviders.since()))
 }
 
 /// The risk provider and field that `context.PROVIDER.FIELD` refers to.

@@ -5,7 +5,7 @@ use super::expression::{operands, operation, parts};
 use super::references::Finding;
 use crate::error::Problem;
 use serde_json::Value;
-use tally_domain::Edition;
+use tally_domain::EditionRule;
 
 /// Returns the findings for a rule, given as Cedar JSON.
 pub(super) fn findings(rule: &Value) -> impl Iterator<Item = Finding> {
@@ -19,5 +19,9 @@ fn finding(operand: &Value) -> Option<Finding> {
     let entity = operand.get("Value")?.get("__entity")?;
     let kind = ["Group", "List"].into_iter().find(|kind| entity.get("type").is_some_and(|given| given == kind))?;
     let name = entity.get("id")?.as_str()?;
-    Some(Finding::new(name, Problem::ComparedWithSet { kind, name: name.into() }, Edition::Four))
+    Some(Finding::new(
+        name,
+        Problem::ComparedWithSet { kind, name: name.into() },
+        EditionRule::SetComparisonsAreErrors.since(),
+    ))
 }

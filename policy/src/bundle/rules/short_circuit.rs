@@ -10,7 +10,7 @@ use crate::bundle::RiskProviders;
 use crate::bundle::name_use::SetName;
 use crate::bundle::vocabulary::VALUE;
 use serde_json::Value;
-use tally_domain::Edition;
+use tally_domain::EditionRule;
 
 /// What a change of the set can do to one part of a rule. The change adds entries for a forbid, and removes them for a
 /// permit.
@@ -48,7 +48,7 @@ impl Analysis<'_> {
         {
             return self.join(operator, self.part(left), self.part(right));
         }
-        let can_fail = can_fail(expression, Edition::Four);
+        let can_fail = can_fail(expression, EditionRule::RestrictionsLiftNoDenial.since());
         let can_stop = can_fail || parts(expression).filter_map(path).any(|path| self.may_be_absent(&path));
         Part { tests_set: self.set.occurs_in(expression), can_fail, can_stop, ..Part::default() }
     }

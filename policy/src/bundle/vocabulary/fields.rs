@@ -1,7 +1,7 @@
 //! The values that each request field can hold, in the form that facts use. A rule that compares a field with any other
 //! value does not do what its author intends, and such a forbid forbids nothing.
 
-use tally_domain::Edition;
+use tally_domain::{Edition, EditionRule};
 
 /// Returns the form of `RECORD.FIELD` in a request's context.
 pub(crate) fn field_form(record: &str, field: &str) -> Option<Form> {
@@ -324,7 +324,7 @@ const DOMAIN_KEYS: Choices = Choices {
     what: "token domain key",
     all: &["kek", "data", "index", ""],
     hint: "the valid values are `kek`, `data`, `index`, and `` if the change involves no key",
-    since: Edition::Two,
+    since: EditionRule::MistakesAreErrors.since(),
 };
 
 const DOMAIN_MODES: Choices = Choices {
