@@ -12,7 +12,7 @@ use crate::intent::{check_admin_times, check_bundle_version, expect_action};
 use crate::operation::Operation;
 use crate::request;
 use tally_audit::event::Verdict;
-use tally_domain::{Action, Edition, Intent, KeySpec, NodeName, Purpose, Reason, Refusal, Scheme, UnixMillis};
+use tally_domain::{Action, EditionRule, Intent, KeySpec, NodeName, Purpose, Reason, Refusal, Scheme, UnixMillis};
 use tally_policy::{Bundle, PolicyAction};
 
 impl Operation for KeySpec {
@@ -54,7 +54,9 @@ pub fn admit_create(
     if spec.purpose != intent.purpose {
         return Err(Reason::KeyPurpose.into());
     }
-    if spec.scheme != Scheme::EcdsaSecp256k1 && spec.purpose == Purpose::Transaction && bundle.edition() < Edition::Two
+    if spec.scheme != Scheme::EcdsaSecp256k1
+        && spec.purpose == Purpose::Transaction
+        && bundle.edition().lacks(EditionRule::BitcoinAndSolana)
     {
         let detail =
             format!("a key of scheme {} for transactions needs a policy bundle with `edition = 2`", spec.scheme);

@@ -18,7 +18,9 @@ use tally_audit::event::{ApprovalPending, EventBody};
 use tally_domain::approval::{ExtendedWindow, Verdict};
 use tally_domain::dsse::{Envelope, content_digest};
 use tally_domain::facts::Facts;
-use tally_domain::{Approval, ApproverName, Digest, Edition, Intent, NodeName, Reason, Refusal, UnixMillis};
+use tally_domain::{
+    Approval, ApproverName, Digest, Edition, EditionRule, Intent, NodeName, Reason, Refusal, UnixMillis,
+};
 use tally_policy::{
     APPROVALS_MAX, ApprovalRequirement, ApprovalTarget, ApprovalText, Approvals, Bundle, Decision, DecisionRequest,
     InvalidApproval, NewestReading, PolicyAction, approval_text_with, check_approval, decide, decide_approved,
@@ -100,7 +102,11 @@ impl<'a> ApprovalQuery<'a> {
         bundle: &Bundle,
         reread: impl FnOnce(Edition) -> Option<Result<Facts, Refusal>>,
     ) -> String {
-        let reread = (bundle.edition() < Edition::Four).then(|| reread(Edition::Four)).flatten();
+        let reread = bundle
+            .edition()
+            .lacks(EditionRule::CompleteApprovalText)
+            .then(|| reread(EditionRule::CompleteApprovalText.since()))
+            .flatten();
         let newest = match &reread {
             None => NewestReading::Unchanged,
             Some(Ok(facts)) => NewestReading::Facts(facts),
@@ -262,8 +268,11 @@ impl<'a> ApprovalQuery<'a> {
         let intent = self.verified.intent();
         let summary = self.summary(bundle).digest;
         let expires_at = deadline(intent, stored);
-        let counted =
-            if bundle.edition() >= Edition::Three { self.valid_approvals(bundle, stored, now) } else { Vec::new() };
+        let counted = if bundle.edition().has(EditionRule::ApprovalsOutliveBundles) {
+            self.valid_approvals(bundle, stored, now)
+        } else {
+            Vec::new()
+        };
         let row = PendingApprovalRow {
             tenant: intent.tenant.clone(),
             request: intent.request_id,

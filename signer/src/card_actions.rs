@@ -15,7 +15,7 @@ use crate::tokens::{DomainView, describe};
 use crate::veto::while_bundle_active;
 use tally_audit::event::{CardActionTaken, CardStep, EventBody, TokensUsed};
 use tally_domain::token::{CardToken, DomainState, ExportFacts, ForwardFacts};
-use tally_domain::{Digest, Edition, ExactReason, Intent, NodeName, ProcessorName, Reason, Refusal, UnixMillis};
+use tally_domain::{Digest, EditionRule, ExactReason, Intent, NodeName, ProcessorName, Reason, Refusal, UnixMillis};
 use tally_policy::{Bundle, PolicyAction};
 use tally_ports::store::{Write, WriteBatch};
 use tally_tokenization::actions::{CardAction, ExportCall, ForwardCall, ListCall, UpdateCall};
@@ -87,9 +87,14 @@ pub(crate) fn check_defined(
     bundle: &Bundle,
     now: UnixMillis,
 ) -> Result<(), Refusal> {
-    let edition = if matches!(action, CardAction::List(_)) { Edition::Four } else { Edition::Three };
-    if bundle.edition() < edition {
-        return Err(Refusal::from(ExactReason::EDITION_TOO_OLD).with("edition", edition.to_string()));
+    let rule = match action {
+        CardAction::Update(_) => EditionRule::CardDetails,
+        CardAction::Forward(_) => EditionRule::CardForwards,
+        CardAction::Export(_) => EditionRule::CardExports,
+        CardAction::List(_) => EditionRule::CardListing,
+    };
+    if bundle.edition().lacks(rule) {
+        return Err(Refusal::from(ExactReason::EDITION_TOO_OLD).with("edition", rule.since().to_string()));
     }
     let domain = intent.key.as_str();
     match action {

@@ -39,7 +39,7 @@ use crate::sign_session::{OwnVote, SignInputs, ballot_error, context_digest};
 use crate::size;
 use std::collections::BTreeMap;
 use tally_domain::boot::SignedMessage;
-use tally_domain::{Digest, Edition, NodeName, PartyIndex, Quorum, UnixMillis};
+use tally_domain::{Digest, EditionRule, NodeName, PartyIndex, Quorum, UnixMillis};
 use tally_mpc::{Opening, Presignatures, Presigned};
 use tally_ports::store::WriteBatch;
 
@@ -92,7 +92,7 @@ pub struct PartialExchange {
 pub(crate) fn is_eligible(permit: &Permit) -> bool {
     let sign_request = permit.subject();
     let is_small = || !size::is_large(sign_request.intent()) && !size::needs_large_messages(permit);
-    let allows_two_calls = || sign_request.verified().edition() >= Edition::Three && is_small();
+    let allows_two_calls = || sign_request.verified().edition().has(EditionRule::TwoCallSigning) && is_small();
     permit.approvals().is_empty()
         && sign_request.jobs().count() == 1
         && sign_request.record().threshold.t() == 2

@@ -4,7 +4,7 @@
 
 use tally_domain::facts::Facts;
 use tally_domain::reservation::account_nonce;
-use tally_domain::{Digest, Edition, Intent};
+use tally_domain::{Digest, EditionRule, Intent};
 use tally_policy::{Bundle, single_use_id};
 
 /// Returns the ID of the intent's one-time effect, or `None` if only the request itself identifies it. `public_key`
@@ -16,12 +16,11 @@ pub(crate) fn exclusion_key(
     nonce: Option<u64>,
     public_key: impl FnOnce() -> Option<Vec<u8>>,
 ) -> Option<Digest> {
-    match (bundle.edition(), nonce) {
-        (Edition::One, _) => None,
-        (Edition::Two | Edition::Three | Edition::Four, None) => single_use_id(bundle, facts),
-        (Edition::Two | Edition::Three | Edition::Four, Some(nonce)) => {
-            let sender = tally_chains::evm_address(&public_key()?).ok()?;
-            Some(account_nonce(&intent.chain, &sender, nonce))
-        }
+    if bundle.edition().lacks(EditionRule::ExclusiveRequests) {
+        return None;
     }
+
+    let Some(nonce) = nonce else { return single_use_id(bundle, facts) };
+    let sender = tally_chains::evm_address(&public_key()?).ok()?;
+    Some(account_nonce(&intent.chain, &sender, nonce))
 }

@@ -17,7 +17,7 @@ use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::key::import::HsmImportParams;
 use tally_domain::roster::Roster;
 use tally_domain::{
-    Action, ActionKind, Digest, Edition, ExactHsmKeySpec, ExactPurpose, ExactReason, HsmKeyRecord, Intent, KekSpec,
+    Action, ActionKind, Digest, EditionRule, ExactHsmKeySpec, ExactPurpose, ExactReason, HsmKeyRecord, Intent, KekSpec,
     Material, NodeName, Reason, Refusal, UnixMillis,
 };
 use tally_policy::{Bundle, PolicyAction};
@@ -177,7 +177,7 @@ pub fn requested_key(intent: &Intent, roster: &Roster) -> Result<RequestedKey, R
 
 /// Nodes of 0.3.0 cannot read the record of an imported HSM key.
 pub(crate) fn check_import_edition(spec: &ExactHsmKeySpec, bundle: &Bundle) -> Result<(), Refusal> {
-    let needed = spec.since().max(Edition::Four);
+    let needed = spec.since().max(EditionRule::HsmKeyImports.since());
     if bundle.edition() < needed {
         return Err(Refusal::from(ExactReason::EDITION_TOO_OLD).with("edition", needed.to_string()));
     }

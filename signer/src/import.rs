@@ -15,7 +15,7 @@ use crate::operation::Operation;
 use crate::request::Permit;
 use tally_domain::key::import::{HsmImportTarget, ImportParams, ImportTarget};
 use tally_domain::{
-    ClientId, Digest, Edition, ExactReason, Intent, KeyName, KeySpec, NodeName, Reason, Refusal, SecretBytes,
+    ClientId, Digest, EditionRule, ExactReason, Intent, KeyName, KeySpec, NodeName, Reason, Refusal, SecretBytes,
     UnixMillis,
 };
 use tally_mpc::import::DealtShare;
@@ -174,7 +174,7 @@ pub fn invalid(detail: &str) -> Refusal {
 
 /// Nodes of 0.2.0 cannot read the record of an imported key.
 fn check_edition(bundle: &Bundle) -> Result<(), Refusal> {
-    if bundle.edition() < Edition::Three {
+    if bundle.edition().lacks(EditionRule::WalletImports) {
         return Err(Refusal::from(ExactReason::EDITION_TOO_OLD).with("edition", "3"));
     }
     Ok(())

@@ -9,7 +9,7 @@ pub use checks::{check_sign_times, check_window_times};
 
 use std::sync::Arc;
 use tally_domain::dsse::Envelope;
-use tally_domain::{Digest, Edition, ExactReason, Intent, PayloadKind, Reason, Refusal, dsse};
+use tally_domain::{Digest, Edition, EditionRule, ExactReason, Intent, PayloadKind, Reason, Refusal, dsse};
 use tally_policy::Bundle;
 use tally_tokenization::plaintext::field_with_pan;
 
@@ -97,11 +97,12 @@ pub fn verify_intent(bundle: &Bundle, envelope: impl Into<Arc<Envelope>>) -> Res
         return Err(Reason::Acl.into());
     }
     // Nodes that run the first software version cannot read an intent with attestations (`statements`).
-    if bundle.edition() < Edition::Two && !intent.statements.is_empty() {
+    if bundle.edition().lacks(EditionRule::RiskProviders) && !intent.statements.is_empty() {
         return Err(Refusal::malformed("statements").with("detail", "the active policy bundle lists no risk provider"));
     }
-    let detachable_since = intent.kind.payload().and_then(PayloadKind::detachable_since).unwrap_or(Edition::Three);
-    if intent.detached.is_some() && detachable_since == Edition::Three && bundle.edition() < Edition::Three {
+    let is_file =
+        intent.kind.payload().and_then(PayloadKind::detachable_since) == Some(EditionRule::DetachedFiles.since());
+    if intent.detached.is_some() && !is_file && bundle.edition().lacks(EditionRule::DetachedEvmContent) {
         let detail = "under this policy bundle, the transaction and its intent must fit into 64 KiB";
         return Err(Refusal::from(ExactReason::EDITION_TOO_OLD).with("edition", "3").with("detail", detail));
     }
@@ -121,7 +122,7 @@ pub fn verify_intent(bundle: &Bundle, envelope: impl Into<Arc<Envelope>>) -> Res
 
 /// Before edition 4, the cluster may have nodes to which `ask_approval` is an unknown field. All give their reason.
 pub(crate) fn check_may_ask(intent: &Intent, bundle: &Bundle) -> Result<(), Refusal> {
-    if intent.asks_for_approval() && bundle.edition() < Edition::Four {
+    if intent.asks_for_approval() && bundle.edition().lacks(EditionRule::AskingForApproval) {
         let detail = "asking for approval needs a policy bundle of edition 4";
         return Err(Refusal::new(Reason::Malformed).with("detail", detail));
     }

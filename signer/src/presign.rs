@@ -19,13 +19,13 @@ use crate::shares::check_epoch;
 use rand_core::Rng as _;
 use std::sync::Arc;
 use tally_domain::key::{KeyRecord, KeyState};
-use tally_domain::{Edition, Epoch, KeyName, NodeName, Reason, Refusal, Scheme, SignerSet};
+use tally_domain::{Edition, EditionRule, Epoch, KeyName, NodeName, Reason, Refusal, Scheme, SignerSet};
 use tally_ports::store::WriteBatch;
 
 /// Maximum number of presignatures per session. A batch takes up to a few tenths of a second on one core, after which
 /// another key gets its turn. Nodes that lack edition 3 refuse the larger batches.
 pub fn session_max(scheme: Scheme, edition: Edition) -> usize {
-    match (scheme, edition >= Edition::Three) {
+    match (scheme, edition.has(EditionRule::LargePresignSessions)) {
         (Scheme::EcdsaSecp256k1, false) => 8,
         (Scheme::EcdsaSecp256k1, true) => 24,
         (Scheme::Ed25519 | Scheme::Taproot, false) => 64,

@@ -5,7 +5,7 @@ use crate::sign_permit::Permit;
 use std::time::Duration;
 use tally_domain::reservation::BUCKETS_MAX;
 use tally_domain::signatures::SIGNATURES_MAX;
-use tally_domain::{Edition, Intent};
+use tally_domain::{EditionRule, Intent};
 
 /// Content up to this size is decoded and decided within milliseconds. An intent has room for four times as much, which
 /// is a Bitcoin transaction with 500 inputs or a batch of 500 payments.
@@ -48,6 +48,7 @@ pub(crate) fn needs_large_messages(permit: &Permit) -> bool {
 pub(crate) fn reissues_reservations(permit: &Permit) -> bool {
     let request = permit.subject();
     let is_always_slow = request.jobs().count() > 1 || is_large(request.intent());
-    let first_edition = if is_always_slow { Edition::Three } else { Edition::Four };
-    request.verified().edition() >= first_edition && !permit.charges().is_empty()
+    let rule =
+        if is_always_slow { EditionRule::LargeRequestsReserveAgain } else { EditionRule::AllRequestsReserveAgain };
+    request.verified().edition().has(rule) && !permit.charges().is_empty()
 }

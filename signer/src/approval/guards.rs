@@ -3,20 +3,20 @@
 
 use super::unless_rejected;
 use crate::intent::VerifiedIntent;
-use tally_domain::{Attempt, Edition};
+use tally_domain::{Attempt, EditionRule};
 use tally_ports::store::{AttemptId, Write, WriteBatch};
 
 /// Guards a write batch, so that the store refuses it if the request has been rejected or cancelled by then.
 #[must_use]
 pub fn unless_closed(batch: WriteBatch, verified: &VerifiedIntent) -> WriteBatch {
-    if verified.edition() >= Edition::Three { unless_rejected(batch, verified.intent()) } else { batch }
+    if verified.edition().has(EditionRule::DualControl) { unless_rejected(batch, verified.intent()) } else { batch }
 }
 
 /// As [`unless_closed`], for a step that leaves no other row by which a later cancellation could learn that it is too
 /// late. The step is stored like a released partial signature, and may be repeated.
 #[must_use]
 pub fn with_commitment(mut batch: WriteBatch, verified: &VerifiedIntent) -> WriteBatch {
-    if verified.edition() >= Edition::Three {
+    if verified.edition().has(EditionRule::DualControl) {
         let intent = verified.intent();
         let body = verified.digest().0.to_vec();
         let attempt = AttemptId { tenant: intent.tenant.clone(), request: intent.request_id, attempt: Attempt(1) };

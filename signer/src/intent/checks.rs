@@ -2,7 +2,7 @@
 
 use tally_domain::approval::APPROVAL_WINDOW_MAX_MS;
 use tally_domain::time::{APPROVED_INTENT_VALIDITY_MAX_MS, CLOCK_TOLERANCE_MS, INTENT_VALIDITY_MAX_MS};
-use tally_domain::{Action, Edition, ExactPurpose, Intent, PayloadKind, Reason, Refusal, UnixMillis};
+use tally_domain::{Action, EditionRule, ExactPurpose, Intent, PayloadKind, Reason, Refusal, UnixMillis};
 use tally_policy::Bundle;
 
 pub(crate) fn expect_action(intent: &Intent, action: Action) -> Result<(), Refusal> {
@@ -39,7 +39,7 @@ pub fn check_sign_times(intent: &Intent, now: UnixMillis) -> Result<(), Refusal>
 /// Like [`check_sign_times`] for an administrative request under edition 3, which may need approval. Like
 /// [`check_times`] for any other.
 pub(crate) fn check_admin_times(intent: &Intent, bundle: &Bundle, now: UnixMillis) -> Result<(), Refusal> {
-    let may_wait = intent.action_kind().is_administrative() && bundle.edition() >= Edition::Three;
+    let may_wait = intent.action_kind().is_administrative() && bundle.edition().has(EditionRule::DualControl);
     if may_wait { check_sign_times(intent, now) } else { check_times(intent, now) }
 }
 
@@ -49,7 +49,7 @@ pub(crate) fn check_admin_times(intent: &Intent, bundle: &Bundle, now: UnixMilli
 /// # Errors
 /// As [`check_sign_times`].
 pub fn check_window_times(intent: &Intent, bundle: &Bundle, now: UnixMillis) -> Result<(), Refusal> {
-    if intent.action != Action::Sign || bundle.edition() < Edition::Three {
+    if intent.action != Action::Sign || bundle.edition().lacks(EditionRule::ApprovalWindows) {
         return check_sign_times(intent, now);
     }
     check_validity(intent, APPROVAL_WINDOW_MAX_MS)?;

@@ -7,13 +7,13 @@ use super::{CreatedKey, KeygenSession, Stage};
 use crate::session::Action;
 use crate::wire::Message;
 use tally_domain::key::KeyRecord;
-use tally_domain::{Edition, PartyIndex};
+use tally_domain::{EditionRule, PartyIndex};
 use tally_ports::store::{Write, WriteBatch};
 
 impl KeygenSession {
     /// A wallet can have only one name, so an interrupted import must stay repeatable.
     pub(super) fn keeps_signed_share(&self) -> bool {
-        !self.is_import && self.start.bundle.edition() >= Edition::Four
+        !self.is_import && self.start.bundle.edition().has(EditionRule::SignedSharesAreKept)
     }
 
     pub(super) fn announce_stored(&mut self, record: Box<KeyRecord>) -> Vec<Action<CreatedKey>> {

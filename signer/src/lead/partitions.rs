@@ -4,7 +4,7 @@ use super::{LeaderHost, is_ready};
 use crate::reservations::Partition;
 use crate::sign_permit::Permit;
 use futures_util::future::join_all;
-use tally_domain::{Edition, NodeName, Reservations};
+use tally_domain::{EditionRule, NodeName, Reservations};
 
 /// The other share-holders in whose partitions some of the reserved ranges lie.
 pub(super) fn other_owners(me: &NodeName, permit: &Permit, reservations: &Reservations) -> Vec<NodeName> {
@@ -26,7 +26,9 @@ pub(super) async fn collides_with_early_vote(
     members: &[NodeName],
 ) -> bool {
     let sign_request = permit.subject();
-    let Some(reservations) = reservations.filter(|_| sign_request.verified().edition() >= Edition::Three) else {
+    let Some(reservations) =
+        reservations.filter(|_| sign_request.verified().edition().has(EditionRule::TwoCallSigning))
+    else {
         return false;
     };
     let mut checks = Vec::new();

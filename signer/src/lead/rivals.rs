@@ -2,12 +2,12 @@
 
 use super::{LeaderHost, is_ready};
 use crate::sign_permit::Permit;
-use tally_domain::{Edition, Reason};
+use tally_domain::{EditionRule, Reason};
 
 /// Whether a rival may have voted early without this node's knowledge. Two sessions need no question, because they
 /// meet at a common member before anyone votes.
 pub(super) fn are_possible(host: &impl LeaderHost, permit: &Permit) -> bool {
-    permit.subject().verified().edition() >= Edition::Four
+    permit.subject().verified().edition().has(EditionRule::RivalLeadersMeet)
         && !permit.charges().is_empty()
         && crate::direct::is_eligible(permit)
         && !host.holds().leaders.is_sole(permit.subject().intent())

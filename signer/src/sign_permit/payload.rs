@@ -6,7 +6,8 @@ use tally_chains::{ChainError, Decoded, Wallet, decode_as, decode_hsm_as};
 use tally_domain::key::KeyRecord;
 use tally_domain::reason::ExactReason;
 use tally_domain::{
-    Coded, DerivationPath, Edition, HsmKeyRecord, Intent, PayloadKind, Reason, Refusal, Scheme, WalletFormat,
+    Coded, DerivationPath, Edition, EditionRule, HsmKeyRecord, Intent, PayloadKind, Reason, Refusal, Scheme,
+    WalletFormat,
 };
 
 /// The payload as a threshold key signs it.
@@ -62,7 +63,7 @@ pub(crate) fn for_hsm_key(edition: Edition, intent: &Intent, record: &HsmKeyReco
 /// The receiving paths of an intent. Older nodes refuse the action that carries them, even if it names none.
 fn receiving_paths(edition: Edition, intent: &Intent) -> Result<Vec<DerivationPath>, Refusal> {
     match intent.transaction() {
-        Some(_) if edition < Edition::Three => Err(refusal(ChainError::NeedsEditionThree)),
+        Some(_) if edition.lacks(EditionRule::OwnAddresses) => Err(refusal(ChainError::NeedsEditionThree)),
         transaction => Ok(transaction.map(|transaction| transaction.receiving_paths().to_vec()).unwrap_or_default()),
     }
 }

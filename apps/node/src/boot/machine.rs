@@ -8,7 +8,7 @@ use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 use tally_audit::event::BootMachine;
 use tally_domain::dsse::Envelope;
-use tally_domain::{Digest, Edition};
+use tally_domain::{Digest, EditionRule};
 use tally_policy::Bundle;
 use tally_ports::hsm::Hsm;
 
@@ -25,7 +25,7 @@ pub async fn describe(
     hsm: &dyn Hsm,
     boot_cert: &Envelope,
 ) -> anyhow::Result<Option<BootMachine>> {
-    if bundle.edition() < Edition::Three {
+    if bundle.edition().lacks(EditionRule::BootMachine) {
         return Ok(None);
     }
     let program = tokio::task::spawn_blocking(program_digest).await??;

@@ -8,7 +8,7 @@ use std::process::Stdio;
 use std::time::Duration;
 use tally_audit::event::BootQuote;
 use tally_domain::dsse::{Envelope, content_digest};
-use tally_domain::{Digest, Edition};
+use tally_domain::{Digest, Edition, EditionRule};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::process::{Child, Command};
 
@@ -23,7 +23,7 @@ const FIRST_INHERITED_FD: RawFd = 3;
 
 /// Returns `None` without a command, and under an edition whose auditors may be unable to read the result.
 pub async fn take(config: &Config, edition: Edition, boot_cert: &Envelope) -> Option<BootQuote> {
-    let tpm = config.tpm.as_ref().filter(|_| edition >= Edition::Four)?;
+    let tpm = config.tpm.as_ref().filter(|_| edition.has(EditionRule::TpmQuotes))?;
     let mut stderr = Vec::new();
     match run(command(config, tpm, content_digest(boot_cert)), &mut stderr).await {
         Ok(output) => Some(BootQuote::Output(output)),

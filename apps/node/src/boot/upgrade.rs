@@ -12,9 +12,6 @@ use tally_policy::{SignedBundle, Trust};
 use tally_ports::store::{Store, StoreError};
 use tally_store::{PREVIOUS_RELEASE, SqliteStore};
 
-/// The newest edition that [`PREVIOUS_RELEASE`] reads.
-const PREVIOUS_EDITION: Edition = Edition::Three;
-
 /// The compaction rests this many times as long as each step took. It thus uses at most a quarter of the writer's time,
 /// and slows down when the node is busy.
 const REST_FACTOR: u32 = 3;
@@ -64,7 +61,7 @@ pub fn downgrade_store(config: &Config) -> anyhow::Result<String> {
     let active = startup_bundle::find(config, &store)?.bundle;
     let edition = active.edition();
     ensure!(
-        edition <= PREVIOUS_EDITION,
+        edition <= Edition::RELEASED,
         "the store was not downgraded: the active bundle has edition {edition}, which {PREVIOUS_RELEASE} cannot read"
     );
     let warnings = successor_warnings(&store, active.digest())?;
@@ -83,7 +80,7 @@ fn successor_warnings(store: &dyn Store, active: Digest) -> anyhow::Result<Vec<S
     for row in store.bundles()?.iter().filter(|row| row.previous == Some(active)) {
         let bytes = store.bundle(&row.bundle.digest)?.context("a proposed bundle is missing from the store")?;
         let proposed = SignedBundle::from_bytes(&bytes)?.verify(Trust::PreviouslyVerified(row.bundle.digest), now())?;
-        if proposed.edition() > PREVIOUS_EDITION {
+        if proposed.edition() > Edition::RELEASED {
             warnings.push(format!(
                 "warning: the proposed bundle version {} has edition {}, which {PREVIOUS_RELEASE} cannot read. If it is \
                  pending or active in `tally policy history`, this node must be updated again to follow it\n",

@@ -8,7 +8,7 @@ use crate::state::disk::commit;
 use tally_audit::event::EventBody;
 use tally_domain::outcome::Outcome;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
-use tally_domain::{Action, Edition, Reason, Refusal};
+use tally_domain::{Action, EditionRule, Reason, Refusal};
 use tally_ports::store::{RequestState, WriteBatch};
 use tally_tokenization::plaintext::contains_pan;
 
@@ -29,7 +29,7 @@ pub async fn record_outcome(Call { ctx, client, envelope }: Call) -> Result<(), 
     }
     let row =
         row.filter(|row| row.reserved_id.intent_digest == outcome.intent_digest).ok_or(Reason::RequestNotFound)?;
-    if bundle.edition() < Edition::Two {
+    if bundle.edition().lacks(EditionRule::ReportedOutcomes) {
         Err(range_error("reporting an outcome requires bundle edition 2; set `edition = 2` in bundle.toml"))
     } else if row.reserved_id.action != Action::Sign || !matches!(row.state, RequestState::Completed(_)) {
         Err(range_error("this node has no signature of the request; report the outcome to a node that has the result"))

@@ -28,7 +28,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::reason::Class;
-use tally_domain::{ActionKind, Edition, ExactReason, Intent, Reason, Refusal, Subject};
+use tally_domain::{ActionKind, Edition, EditionRule, ExactReason, Intent, Reason, Refusal, Subject};
 use tally_ports::store::tokens::TokenRow;
 use tally_proto::v1;
 use tally_routes::Route;
@@ -126,7 +126,7 @@ fn admit(
     let route = bundle.route(&call.route).ok_or(Reason::Bug)?.clone();
     let (subject, values) = committed_values(call, request)?;
     route.check_values(&values).map_err(|bad| invalid_value(bad.field, bad.detail))?;
-    if bundle.edition() >= Edition::Four {
+    if bundle.edition().has(EditionRule::NoFreeUrls) {
         route.check_no_free_url(&values).map_err(|bad| invalid_value(bad.field, bad.detail))?;
     }
     repeats::check(ctx, permit.intent(), call, request.repeats_check(), bundle.edition())?;

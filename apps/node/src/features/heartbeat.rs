@@ -30,7 +30,7 @@ use tally_audit::checkpoint::{Checkpoint, origin};
 use tally_domain::boot::BootCert;
 use tally_domain::dsse::Envelope;
 use tally_domain::restored::Start;
-use tally_domain::{Edition, NodeName, Reason, Refusal, UnixMillis};
+use tally_domain::{Edition, EditionRule, NodeName, Reason, Refusal, UnixMillis};
 use tally_ports::store::{PeerHead, Write, WriteBatch};
 use tally_proto::v1;
 use tally_signer::fence::{HeartbeatContent, HeartbeatVerdict};
@@ -143,7 +143,7 @@ async fn exchange(ctx: &Arc<HeartbeatContext>, peer: &NodeName) -> Result<Follow
     let response = match ctx.peers.call(peer, |mut p| async move { p.greet(request).await }).await {
         Ok(response) => response,
         Err(refusal) => {
-            if refusal.reason == Reason::RolledBack && ctx.bundle().edition() == Edition::One {
+            if refusal.reason == Reason::RolledBack && ctx.bundle().edition().lacks(EditionRule::FencingProofs) {
                 // The peer may run an older software version, which shows no signatures and can only refuse.
                 ctx.fences.with_peer(peer, |state| state.fences_without_proof = true);
                 update_fenced_state(ctx, &format!("{peer} has fenced it"));
@@ -332,7 +332,7 @@ async fn store_heartbeat(
         return Err(fenced_error(ctx, peer));
     }
     // From edition 3, every node can prove any distance, so a missing proof no longer counts as a valid one.
-    let requires_proof = ctx.bundle().edition() >= Edition::Three;
+    let requires_proof = ctx.bundle().edition().has(EditionRule::RequiredLogProofs);
     let proof = heartbeat.proof.clone().or_else(|| requires_proof.then(v1::LogProof::default));
     let earlier = wire::starts_from_proto(&heartbeat.earlier);
     let proof = proof.as_ref().map(wire::proof_from_proto);

@@ -25,7 +25,7 @@ use tally_domain::boot::SignedMessage;
 use tally_domain::key::KeyState;
 use tally_domain::key::end::{KeyRetirement, RetirementCertificate, RetirementState, RetirementVote};
 use tally_domain::reason::Cause;
-use tally_domain::{ActionKind, Digest, Edition, Intent, KeyName, NodeName, Reason, Refusal};
+use tally_domain::{ActionKind, Digest, EditionRule, Intent, KeyName, NodeName, Reason, Refusal};
 use tally_ports::store::tokens::Vault;
 use tally_proto::v1;
 use tally_signer::admit::{VerifiedIntent, check_sign_times};
@@ -283,6 +283,6 @@ async fn finish(ctx: &RetirementContext, key: &KeyName) -> v1::AnnounceKeyEndRes
 
 /// Fails for a peer that runs version 0.1. It lacks these calls and would otherwise appear unreachable.
 fn check_peer_version(ctx: &RetirementContext, peer: &NodeName) -> Result<(), Refusal> {
-    let is_older = ctx.peers.status(peer).edition == Some(Edition::One.number());
+    let is_older = EditionRule::KeyRetirement.is_missing_at(ctx.peers.status(peer).edition);
     if is_older { Err(Reason::BundleEdition.into()) } else { Ok(()) }
 }

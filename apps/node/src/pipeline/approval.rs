@@ -27,7 +27,7 @@ use tally_domain::approval::ExtendedWindow;
 use tally_domain::dsse::Envelope;
 use tally_domain::intent::Pending;
 use tally_domain::key::end::RetirementCertificate;
-use tally_domain::{Action, Approval, Edition, NodeName, Quorum, Reason, Refusal, RequestId, Tenant, UnixMillis};
+use tally_domain::{Action, Approval, EditionRule, NodeName, Quorum, Reason, Refusal, RequestId, Tenant, UnixMillis};
 use tally_ports::store::{ApprovalRow, PendingApprovalRow, RequestRow, RequestState, WriteBatch};
 use tally_signer::administration::AdminRequest;
 use tally_signer::admit::{self, SignRequest, VerifiedIntent};
@@ -184,7 +184,9 @@ pub async fn decide_with_approvals<T>(
     let intent = verified.intent();
     cancel::check_not_cancelled(ctx, &intent.tenant, intent.request_id)?;
     // A rejection holds even if a new bundle requires no approval. For signatures, the store enforces that.
-    if !matches!(intent.action, Action::Sign | Action::Tokenize) && ctx.bundle().edition() >= Edition::Three {
+    if !matches!(intent.action, Action::Sign | Action::Tokenize)
+        && ctx.bundle().edition().has(EditionRule::FinalRejections)
+    {
         check_not_rejected(&stored_approvals(ctx, &intent.tenant, intent.request_id)?)?;
     }
     let approvals_required = match decide(verified.clone()) {

@@ -4,24 +4,24 @@
 //! severity that they do not know as critical.
 
 use tally_domain::health::{Finding, FindingKind};
-use tally_domain::{EcdsaEngine, Edition};
+use tally_domain::{EcdsaEngine, Edition, EditionRule};
 use tally_policy::Bundle;
 
-/// Each known defect, with the first edition that does not have it.
-const DEFECTS: &[(Edition, &str)] = &[
-    (Edition::Four, "votes on a bundle can split, which blocks every later bundle"),
-    (Edition::Four, "Bitcoin change can go outside the treasury"),
-    (Edition::Four, "a limit can count a request twice, or refuse a slow one"),
-    (Edition::Four, "a malicious holder can certify a new key that has no shares"),
-    (Edition::Four, "an old share can stay in memory after a refresh"),
-    (Edition::Four, "an old client's wrong `repeats` can charge a card twice"),
-    (Edition::Four, "some permissive changes skip the time lock"),
-    (Edition::Four, "a chain with other decimals can restart a limit's count"),
-    (Edition::Four, "a failing rule is ignored for allowances of unlisted tokens"),
-    (Edition::Four, "the text that approvers sign omits facts, and a payee's name can imitate it"),
-    (Edition::Four, "Solana rules can miss a stranger's account, or SOL that is lost by wrapping"),
-    (Edition::Four, "a payment file can hide a transfer, or its bank from a rule"),
-    (Edition::Three, "a new bundle can permit a rejected card reveal"),
+/// Each known defect, with the rule that corrects it.
+const DEFECTS: &[(EditionRule, &str)] = &[
+    (EditionRule::VotingRounds, "votes on a bundle can split, which blocks every later bundle"),
+    (EditionRule::ChangeOnlyAtTreasury, "Bitcoin change can go outside the treasury"),
+    (EditionRule::RivalLeadersMeet, "a limit can count a request twice, or refuse a slow one"),
+    (EditionRule::SignedSharesAreKept, "a malicious holder can certify a new key that has no shares"),
+    (EditionRule::EncryptedFrames, "an old share can stay in memory after a refresh"),
+    (EditionRule::CheckedRepeats, "an old client's wrong `repeats` can charge a card twice"),
+    (EditionRule::RestrictionsLiftNoDenial, "some permissive changes skip the time lock"),
+    (EditionRule::InheritedUnits, "a chain with other decimals can restart a limit's count"),
+    (EditionRule::FailingRulesDenyAllowances, "a failing rule is ignored for allowances of unlisted tokens"),
+    (EditionRule::CompleteApprovalText, "the text that approvers sign omits facts, and a payee's name can imitate it"),
+    (EditionRule::SolanaAccountControl, "Solana rules can miss a stranger's account, or SOL that is lost by wrapping"),
+    (EditionRule::StrictPaymentFiles, "a payment file can hide a transfer, or its bank from a rule"),
+    (EditionRule::FinalRejections, "a new bundle can permit a rejected card reveal"),
 ];
 
 pub fn known_defects(bundle: &Bundle) -> impl Iterator<Item = Finding> + use<> {
@@ -29,7 +29,7 @@ pub fn known_defects(bundle: &Bundle) -> impl Iterator<Item = Finding> + use<> {
 }
 
 fn old_edition(edition: Edition) -> Option<Finding> {
-    let defects: Vec<_> = DEFECTS.iter().filter(|(fixed_in, _)| edition < *fixed_in).map(|(_, text)| *text).collect();
+    let defects: Vec<_> = DEFECTS.iter().filter(|(fix, _)| edition.lacks(*fix)).map(|(_, text)| *text).collect();
     if defects.is_empty() {
         return None;
     }

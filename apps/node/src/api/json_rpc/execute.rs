@@ -23,7 +23,7 @@ use tally_domain::detached::ContentRef;
 use tally_domain::dsse::Envelope;
 use tally_domain::intent::{ENVELOPE_MAX_BYTES, PAYLOAD_TYPE};
 use tally_domain::roster::RosterClient;
-use tally_domain::{Action, ContentKind, Edition, Intent, Purpose, Reason, Refusal, RequestId};
+use tally_domain::{Action, ContentKind, EditionRule, Intent, Purpose, Reason, Refusal, RequestId};
 use tally_proto::v1;
 use tokio::time::{Instant, timeout_at};
 use tracing::{Instrument as _, field};
@@ -125,7 +125,7 @@ fn find_account(endpoint: &Endpoint, address: [u8; 20]) -> Result<Account, RpcEr
 fn seal(endpoint: &Endpoint, intent: Intent) -> Result<Envelope, Refusal> {
     let envelope = endpoint.key.seal(PAYLOAD_TYPE, intent.to_bytes());
     let may_be_detached = matches!(intent.kind, ContentKind::EvmTransaction | ContentKind::TypedData)
-        && endpoint.node.bundle().edition() >= Edition::Three;
+        && endpoint.node.bundle().edition().has(EditionRule::DetachedEvmContent);
     if envelope.encoded_len() <= ENVELOPE_MAX_BYTES || !may_be_detached {
         return Ok(envelope);
     }

@@ -15,7 +15,7 @@ use tally_domain::balances::Balances;
 use tally_domain::dsse::Envelope;
 use tally_domain::roster::Roster;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
-use tally_domain::{ClientId, Edition, ExactReason, Reason, Refusal, Tenant};
+use tally_domain::{ClientId, EditionRule, ExactReason, Reason, Refusal, Tenant};
 use tally_proto::v1;
 use tally_tokenization::plaintext::contains_pan;
 
@@ -39,7 +39,7 @@ pub struct SignedBalances {
 /// `MALFORMED`, `INTENT_SIGNATURE`, `EDITION_TOO_OLD`, `CLOCK_SKEW`, `KEY_NOT_FOUND`, `CARD_IN_TEXT`, `STORAGE`.
 pub async fn record(Call { ctx, client, envelope }: Call) -> Result<(), Refusal> {
     let bundle = ctx.bundle();
-    if bundle.edition() < Edition::Three {
+    if bundle.edition().lacks(EditionRule::ReportedBalances) {
         return Err(Refusal::from(ExactReason::EDITION_TOO_OLD).with("edition", "3"));
     }
     blocking::run(|| {

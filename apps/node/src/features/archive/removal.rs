@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tally_audit::event::EventBody;
 use tally_audit::merkle;
-use tally_domain::{Edition, Refusal};
+use tally_domain::{EditionRule, Refusal};
 use tally_ports::store::{
     ArchiveWrite, Cutoff, DROP_ENTRIES_MAX, EXPIRE_TOMBSTONES_MAX, SegmentRow, ShrinkPass, WriteBatch,
 };
@@ -127,7 +127,7 @@ impl Remover {
 /// Deletes the tombstones whose period has passed by the clocks of a majority. One call can delete more than the drop
 /// of a segment adds.
 pub(super) async fn expire_tombstones(ctx: &ArchiveContext) -> anyhow::Result<Progress> {
-    let period = ctx.settings()?.tombstone_expiry.filter(|_| ctx.bundle().edition() >= Edition::Four);
+    let period = ctx.settings()?.tombstone_expiry.filter(|_| ctx.bundle().edition().has(EditionRule::TombstoneExpiry));
     let Some((period, now)) = period.zip(ctx.peers.agreed_time()) else { return Ok(Progress::Idle) };
     let mut pace = Pace::default();
     for _ in 0..SEGMENT_ENTRIES / u64::from(EXPIRE_TOMBSTONES_MAX) {

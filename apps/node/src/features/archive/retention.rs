@@ -11,7 +11,7 @@ use tally_audit::event::Event;
 use tally_domain::dsse::Envelope;
 use tally_domain::reservation::horizon_ms;
 use tally_domain::time::{CLOCK_TOLERANCE_MS, format_duration};
-use tally_domain::{Edition, Intent, Refusal, RequestId, SinkName, UnixMillis};
+use tally_domain::{Edition, EditionRule, Intent, Refusal, RequestId, SinkName, UnixMillis};
 use tally_ports::store::TreeHashes as _;
 
 /// A reason to keep entries whose retention has ended.
@@ -101,7 +101,7 @@ pub(super) fn general_holds(ctx: &ArchiveContext) -> Result<Vec<Hold>, Refusal> 
     let store = ctx.audit_log.store();
     let is_converting = store.compaction_progress()?.is_some() || store.first_hashed_block()? > Some(0);
     let all = [
-        (ctx.bundle().edition() < Edition::Three, Hold::Edition),
+        (ctx.bundle().edition().lacks(EditionRule::Retention), Hold::Edition),
         (ctx.config.archive.is_none() || ctx.status.lock().damage.is_some(), Hold::Archive),
         (ctx.check_can_participate().is_err() || !old_state::is_confirmed_current(ctx), Hold::Recovering),
         (is_converting, Hold::Upgrade),

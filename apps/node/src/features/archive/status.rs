@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 use tally_domain::health::{Finding, FindingKind};
 use tally_domain::time::{INTENT_VALIDITY_MAX_MS, format_duration};
-use tally_domain::{Digest, Edition, NodeName, Refusal, UnixMillis};
+use tally_domain::{Digest, EditionRule, NodeName, Refusal, UnixMillis};
 use tally_ports::store::ArchiveMarks;
 use tally_proto::v1;
 
@@ -143,13 +143,13 @@ fn tombstone_expiry_ms(ctx: &ArchiveContext) -> Option<u64> {
 pub fn findings(ctx: &ArchiveContext) -> Vec<Finding> {
     let name = ctx.name();
     let status = current(ctx);
-    let lacks_edition = configured_retention_ms(ctx).is_some() && ctx.bundle().edition() < Edition::Three;
+    let lacks_edition = configured_retention_ms(ctx).is_some() && ctx.bundle().edition().lacks(EditionRule::Retention);
     let mut found = status.faults(name, Instant::now());
     found.extend(status.overdue(now()).chain(lacks_edition.then_some(&Hold::Edition)).map(|hold| {
         let message = format!("{name} keeps audit log entries beyond their retention, because {hold}");
         Finding::warning(FindingKind::Retention, hold.kind(), message, format!("follow {RUNBOOK}"))
     }));
-    if tombstone_expiry_ms(ctx).is_some() && ctx.bundle().edition() < Edition::Four {
+    if tombstone_expiry_ms(ctx).is_some() && ctx.bundle().edition().lacks(EditionRule::TombstoneExpiry) {
         let message = format!("{name} keeps all tombstones, because `tombstone_expiry` needs bundle edition 4");
         let remedy = "upgrade all nodes, and raise `edition` in bundle.toml".to_owned();
         found.push(Finding::warning(FindingKind::Retention, "tombstone_expiry", message, remedy));

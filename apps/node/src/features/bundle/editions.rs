@@ -5,7 +5,7 @@
 use crate::features::bundle::BundleContext;
 use std::collections::BTreeSet;
 use tally_domain::activation::is_quorum;
-use tally_domain::{Edition, NodeName, Reason, Refusal};
+use tally_domain::{Edition, EditionRule, NodeName, Reason, Refusal};
 use tally_policy::Bundle;
 
 /// Refuses a bundle of a newer edition than the active one while a node of the roster cannot read it, or has not
@@ -29,12 +29,13 @@ pub fn check(ctx: &BundleContext, active: &Bundle, next: Edition, gone: &BTreeSe
 /// # Errors
 /// `BUNDLE_EDITION`, which names the nodes.
 pub fn check_remaining_nodes(ctx: &BundleContext, active: &Bundle, gone: &BTreeSet<NodeName>) -> Result<(), Refusal> {
-    if active.edition() >= Edition::Two || !active.roster().earlier.is_empty() {
+    if active.edition().has(EditionRule::NodeChanges) || !active.roster().earlier.is_empty() {
         return Ok(());
     }
     let others =
         active.roster().nodes.iter().map(|n| &n.name).filter(|name| *name != ctx.name() && !gone.contains(name));
-    refusal(Edition::Two, others.map(|name| (name, ctx.peers.status(name).edition))).map_or(Ok(()), Err)
+    refusal(EditionRule::NodeChanges.since(), others.map(|name| (name, ctx.peers.status(name).edition)))
+        .map_or(Ok(()), Err)
 }
 
 /// Whether the nodes that may be newer than version 0.1 form a quorum. Version 0.1 does not treat the
@@ -48,7 +49,10 @@ pub fn quorum_is_newer_than_0_1(ctx: &BundleContext, active: &Bundle) -> bool {
 
 /// The nodes not known to run version 0.1. A node that has not reported its edition may be newer.
 fn newer<'a>(reported: impl Iterator<Item = (&'a NodeName, Option<u32>)>) -> BTreeSet<NodeName> {
-    reported.filter(|(_, supported)| *supported != Some(Edition::One.number())).map(|(name, _)| name.clone()).collect()
+    reported
+        .filter(|(_, supported)| !EditionRule::NodeChanges.is_missing_at(*supported))
+        .map(|(name, _)| name.clone())
+        .collect()
 }
 
 fn refusal<'a>(edition: Edition, reported: impl Iterator<Item = (&'a NodeName, Option<u32>)>) -> Option<Refusal> {

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use tally_domain::activation::BundleName;
 use tally_domain::activation::rounds::VoteKind;
 use tally_domain::boot::SignedMessage;
-use tally_domain::{Edition, NodeName, Reason, Refusal};
+use tally_domain::{EditionRule, NodeName, Reason, Refusal};
 
 /// Whether a peer that is not gone has reported a version without rounds.
 pub fn are_needed(ctx: &BundleContext, kind: VoteKind) -> bool {
     let lacks_rounds = |peer: &NodeName| {
-        ctx.peers.status(peer).edition.is_some_and(|edition| edition < Edition::Four.number())
+        EditionRule::VotingRounds.is_missing_at(ctx.peers.status(peer).edition)
             && consents::check_gone(ctx, ctx.bundle().roster(), peer).is_err()
     };
     kind == VoteKind::Permanent && ctx.peers.by_reachability().iter().any(lacks_rounds)

@@ -6,7 +6,7 @@ use prost::Message as _;
 use tally_domain::activation::rounds::{NO_ROUND, Round, VoteKind, Voter};
 use tally_domain::activation::{BundleCertificate, BundleName};
 use tally_domain::boot::SignedMessage;
-use tally_domain::{Edition, Refusal};
+use tally_domain::{EditionRule, Refusal};
 use tally_policy::Bundle;
 use tally_ports::store::RoundRow;
 
@@ -25,13 +25,15 @@ impl Position {
         let mut successors = ctx.store.bundles()?.into_iter().filter(|row| row.previous == Some(active.digest()));
         let permanent_vote = successors.find(|row| row.vote.is_some()).map(|row| row.bundle);
         let repeatable_vote = last_vote(VoteKind::Repeatable);
-        let (kind, voted) =
-            if active.edition() >= Edition::Four || repeatable_vote.is_some() || revote::has_consent(ctx, active) {
-                (VoteKind::Repeatable, repeatable_vote)
-            } else {
-                let without_round = permanent_vote.map(|bundle| Round { number: NO_ROUND, bundle });
-                (VoteKind::Permanent, last_vote(VoteKind::Permanent).or(without_round))
-            };
+        let (kind, voted) = if active.edition().has(EditionRule::VotingRounds)
+            || repeatable_vote.is_some()
+            || revote::has_consent(ctx, active)
+        {
+            (VoteKind::Repeatable, repeatable_vote)
+        } else {
+            let without_round = permanent_vote.map(|bundle| Round { number: NO_ROUND, bundle });
+            (VoteKind::Permanent, last_vote(VoteKind::Permanent).or(without_round))
+        };
         let answered = of_kind(kind).map(|row| row.round).max();
         Ok(Self { voter: Voter { kind, answered, voted }, permanent_vote, rows })
     }

@@ -13,7 +13,7 @@ use tally_domain::activation::rounds::{NO_ROUND, VoteKind};
 use tally_domain::activation::{BundleCertificate, BundleName, BundleVote};
 use tally_domain::health::{Finding, FindingKind};
 use tally_domain::quorum::quorum_without;
-use tally_domain::{Digest, Edition, NodeName, Quorum, Reason, Refusal};
+use tally_domain::{Digest, EditionRule, NodeName, Quorum, Reason, Refusal};
 use tally_policy::Bundle;
 
 /// The text of this consent is the version of the active bundle, so it applies to only one successor.
@@ -58,7 +58,7 @@ pub(super) fn has_consent(ctx: &BundleContext, active: &Bundle) -> bool {
 }
 
 pub(super) fn is_revote(active: &Bundle, kind: VoteKind) -> bool {
-    kind == VoteKind::Repeatable && active.edition() < Edition::Four
+    kind == VoteKind::Repeatable && active.edition().lacks(EditionRule::VotingRounds)
 }
 
 pub(super) fn check_same_kind(active: &Bundle, own: VoteKind, asked: VoteKind) -> Result<(), Refusal> {

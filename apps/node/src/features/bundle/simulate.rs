@@ -11,7 +11,7 @@ use std::sync::Arc;
 use tally_audit::event::BucketSnapshot;
 use tally_domain::intent::FreezeCheck;
 use tally_domain::key::end::KeyRetirement;
-use tally_domain::{ActionKind, Charge, ClusterId, Intent, Reason, Refusal, UnixMillis};
+use tally_domain::{ActionKind, Charge, ClusterId, EditionRule, Intent, Reason, Refusal, UnixMillis};
 use tally_policy::{ApprovalRequirement, Bundle, Decision, DecisionKind, Denial, SignedBundle, Trust};
 use tally_ports::store::NamedBucket;
 use tally_proto::v1;
@@ -141,7 +141,7 @@ pub fn evaluation(
     let with_content = content::intent_with_content(ctx, intent, &intent.client)?;
     let intent = with_content.as_ref().unwrap_or(intent);
     let needs_state = matches!(intent.action_kind(), ActionKind::ChangeKek | ActionKind::ChangeDomain);
-    if needs_state && bundle.edition() >= tally_domain::Edition::Three {
+    if needs_state && bundle.edition().has(EditionRule::DualControl) {
         return with_state(ctx, intent, |state| {
             evaluate_administration(intent, state, approvals, bundle, now).map(Some)
         });

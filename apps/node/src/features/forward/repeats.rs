@@ -6,7 +6,7 @@
 
 use crate::pipeline::request::card_action_intent;
 use crate::pipeline::state::Pipeline;
-use tally_domain::{Edition, Intent, Refusal};
+use tally_domain::{Edition, EditionRule, Intent, Refusal};
 use tally_ports::store::RequestState;
 use tally_proto::v1::RepeatsCheck;
 use tally_signer::card_actions::invalid_value;
@@ -30,7 +30,7 @@ pub(super) fn check(
         return Err(invalid(&format!("names a repetition of the request {first}")));
     }
     let is_required = match wanted {
-        RepeatsCheck::Unspecified => edition >= Edition::Four,
+        RepeatsCheck::Unspecified => edition.has(EditionRule::CheckedRepeats),
         RepeatsCheck::Required => true,
         RepeatsCheck::Skipped => false,
     };

@@ -10,7 +10,7 @@ use crate::pipeline::RunningRequest;
 use crate::state::disk::commit;
 use crate::telemetry::metrics::names::FORWARDS;
 use tally_audit::event::CardStep;
-use tally_domain::{Edition, ExactReason, Reason, Refusal};
+use tally_domain::{EditionRule, ExactReason, Reason, Refusal};
 use tally_outbound::{Connection, NotConfigured, NotSent, Response};
 use tally_ports::store::Write;
 use tally_ports::store::tokens::VaultWrite;
@@ -61,7 +61,10 @@ pub(super) async fn send_once(
     running.announce_if_approved(&provisional);
 
     let (step, result, outcome) = match connection.send(request, redactor).await {
-        Ok(response) if response.filtered.unreadable.is_some() && forward.edition >= Edition::Four => {
+        Ok(response)
+            if response.filtered.unreadable.is_some()
+                && forward.edition.has(EditionRule::UnreadableResponsesInDoubt) =>
+        {
             let response = to_proto(ctx, cleared.rule(), key, response);
             let cause = unreadable_cause(&response);
             tracing::warn!(%processor, cause, "the outcome of a forward is unknown");

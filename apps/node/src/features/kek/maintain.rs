@@ -9,7 +9,7 @@ use crate::state::disk::commit;
 use crate::state::old_state;
 use std::sync::Arc;
 use std::time::Instant;
-use tally_domain::{Edition, KekEvent, KekState, KekVersion, KeyName, Refusal};
+use tally_domain::{EditionRule, KekEvent, KekState, KekVersion, KeyName, Refusal};
 use tally_ports::hsm::HsmError;
 use tally_signer::kek::destroy_batch;
 
@@ -89,7 +89,7 @@ impl KekMaintenance {
 /// Holds the destructions of a restored state. From edition 4, also cancels them.
 async fn hold_after_restore(ctx: &Arc<KekContext>) -> Result<(), Refusal> {
     held::update(ctx).await?;
-    if ctx.bundle().edition() < Edition::Four {
+    if ctx.bundle().edition().lacks(EditionRule::RestoreCancelsDestructions) {
         return Ok(());
     }
     for (kek, version) in ctx.keks.all() {

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::{
-    Digest, Edition, ExactHsmScheme, HsmKeyRecord, HsmPublicKey, Intent, KekNumber, Material, Reason, Refusal,
+    Digest, EditionRule, ExactHsmScheme, HsmKeyRecord, HsmPublicKey, Intent, KekNumber, Material, Reason, Refusal,
 };
 use tally_ports::hsm::{HsmError, ObjectId};
 use tally_ports::store::Write;
@@ -191,7 +191,7 @@ pub(super) async fn certify(
     record: &HsmKeyRecord,
 ) -> Result<HsmKeyCertificate, Refusal> {
     let own_vote = record.sign(ctx.boot.key(), ctx.boot.cert());
-    let voters_decide = cleared.verified().edition() >= Edition::Three;
+    let voters_decide = cleared.verified().edition().has(EditionRule::NameVotersDecide);
     let announcement = &v1::AnnounceKeyRequest {
         approvals: cleared.approvals().iter().map(wire::envelope_to_proto).collect(),
         bundle_digest: if voters_decide { cleared.bundle().0.to_vec() } else { Vec::new() },

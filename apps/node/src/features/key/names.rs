@@ -18,7 +18,7 @@ use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::Envelope;
 use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::key::KeyState;
-use tally_domain::{Digest, Edition, HsmKeyRecord, NodeName, Reason, Refusal};
+use tally_domain::{Digest, EditionRule, HsmKeyRecord, NodeName, Reason, Refusal};
 use tally_proto::v1;
 use tally_signer::approval::unless_closed;
 use tally_signer::freeze::unless_frozen;
@@ -100,7 +100,7 @@ async fn assign_name(
             return Err(Reason::KeyExists.into());
         }
     }
-    if !is_certified && verified.edition() >= Edition::Three {
+    if !is_certified && verified.edition().has(EditionRule::NameVotersDecide) {
         hsm::admit_vote(ctx, announced).await?;
     }
     let _import_lock =

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::key::KeyRecord;
 use tally_domain::key::epoch::EpochCertificate;
-use tally_domain::{Edition, Epoch, KeyName, NodeName, Reason, Refusal, RequestId};
+use tally_domain::{EditionRule, Epoch, KeyName, NodeName, Reason, Refusal, RequestId};
 use tally_proto::v1;
 use tally_signer::shares::check_epoch;
 use tally_signer::shares::plan::{Report, Reports};
@@ -45,7 +45,7 @@ pub async fn reports(
     key: &KeyName,
     request: Option<RequestId>,
 ) -> Reports {
-    peers.retain(|peer| ctx.peers.status(peer).edition != Some(Edition::One.number()));
+    peers.retain(|peer| !EditionRule::NewShares.is_missing_at(ctx.peers.status(peer).edition));
     let request_id = request.map(|id| id.0.to_vec()).unwrap_or_default();
     let request = &v1::FetchEpochRequest { key: key.to_string(), request_id };
     let calls = peers.into_iter().map(|peer| async move {

@@ -14,7 +14,7 @@ use crate::timings::Task;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tally_domain::{EcdsaEngine, Edition, Epoch, KeyName, NodeName, Reason, Refusal};
+use tally_domain::{EcdsaEngine, EditionRule, Epoch, KeyName, NodeName, Reason, Refusal};
 use tally_proto::v1;
 use tally_signer::presign::{self, PresignParams};
 use waiters::Activity;
@@ -52,7 +52,7 @@ pub async fn maintain(ctx: Arc<SignContext>) {
 fn apply_distances(ctx: &SignContext) {
     ctx.presignatures.set_distance_ranks(ctx.peers.distance_ranks());
     // Nodes that lack edition 3 would refuse the additional sessions.
-    if ctx.bundle().edition() >= Edition::Three {
+    if ctx.bundle().edition().has(EditionRule::LargePresignSessions) {
         ctx.load.set_round_trip(ctx.peers.median_round_trip());
     }
 }
@@ -107,7 +107,7 @@ async fn refill(
     let record = presign::signing_key(host, key).ok()?;
     peers.retain(|peer| {
         // Nodes of version 0.1 lack the call.
-        let is_supported = ctx.peers.status(peer).edition.is_some_and(|edition| edition >= Edition::Two.number());
+        let is_supported = EditionRule::Presignatures.is_supported_at(ctx.peers.status(peer).edition);
         let is_due = backoffs.get(&(key.clone(), peer.clone())).is_none_or(|backoff| backoff.is_due(Instant::now()));
         is_supported && is_due && presign::can_request(host, &record, peer)
     });
@@ -116,7 +116,7 @@ async fn refill(
     // An ECDSA refill is slow with the legacy engine, and between distant nodes, because every four presignatures take
     // further round trips. It then keeps the small size of edition 2, and no request waits for it.
     let is_slow = engine.is_some_and(|engine| engine == EcdsaEngine::Legacy || ctx.load.distance_factor() > 1);
-    let edition = if is_slow { Edition::Two } else { ctx.bundle().edition() };
+    let edition = if is_slow { EditionRule::LargePresignSessions.last_without() } else { ctx.bundle().edition() };
     let count = count.min(presign::session_max(record.scheme, edition));
     let _waiters = (engine.is_some() && !is_slow).then(|| ctx.refill_waiters.begin(key, count));
     let generated = tokio::time::timeout(SESSION_TIMEOUT, presign::generate(host, record, peers, count)).await;

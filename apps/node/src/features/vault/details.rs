@@ -6,7 +6,7 @@ use super::state::LoadedDomain;
 use std::sync::Arc;
 use std::time::Instant;
 use tally_domain::token::{CardToken, Reuse};
-use tally_domain::{Edition, ExactReason, Refusal, SecretBytes, Subject};
+use tally_domain::{EditionRule, ExactReason, Refusal, SecretBytes, Subject};
 use tally_ports::store::tokens::TokenRow;
 use tally_proto::v1;
 use tally_tokenization::card::{BadDetail, CardDetails, Cvv};
@@ -40,11 +40,11 @@ pub fn to_proto(details: &CardDetails) -> v1::CardDetails {
 /// # Errors
 /// `EDITION_TOO_OLD`; `CARD_DETAILS_INVALID` in a one-way domain.
 pub fn check_accepted(ctx: &VaultContext, loaded: &LoadedDomain, sent: &CardDetails) -> Result<(), Refusal> {
-    if sent.transaction_link_id.is_some() && ctx.bundle().edition() < Edition::Four {
+    if sent.transaction_link_id.is_some() && ctx.bundle().edition().lacks(EditionRule::TransactionLinkIds) {
         let refusal = Refusal::from(ExactReason::EDITION_TOO_OLD).with("edition", "4");
         return Err(refusal.with("detail", "a Transaction Link ID needs a policy bundle of edition 4"));
     }
-    if ctx.bundle().edition() < Edition::Three {
+    if ctx.bundle().edition().lacks(EditionRule::CardDetails) {
         let refusal = Refusal::from(ExactReason::EDITION_TOO_OLD).with("edition", "3");
         return Err(refusal.with("detail", "card details need a policy bundle of edition 3"));
     }

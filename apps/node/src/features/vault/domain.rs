@@ -9,7 +9,7 @@ use prost::Message as _;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::token::{DataKeyNumber, DomainState, IndexKeyNumber};
-use tally_domain::{ActionKind, Edition, Intent, KekNumber, Reason, Refusal};
+use tally_domain::{ActionKind, EditionRule, Intent, KekNumber, Reason, Refusal};
 use tally_ports::store::tokens::{CursorWrite, KeyWrite, RotationKind, RotationState, VaultWrite};
 use tally_ports::store::{Write, WriteBatch};
 use tally_proto::v1;
@@ -70,7 +70,7 @@ impl Work for ChangeDomain {
         let change = cleared.operation().change;
         let response = v1::ChangeDomainResponse { rule: cleared.rule().into(), home: ctx.name().to_string() };
         if matches!(change, DomainChange::Retire(RotatedKey::Index, _))
-            && cleared.verified().edition() >= Edition::Three
+            && cleared.verified().edition().has(EditionRule::DualControl)
         {
             // This change takes several writes, and cannot be cancelled once the first has been made.
             running.record(with_commitment(WriteBatch::default(), cleared.verified())).await?;

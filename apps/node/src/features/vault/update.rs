@@ -12,7 +12,7 @@ use crate::pipeline::{self, Admitted, Call, LogPermit, RunningRequest, Work};
 use prost::Message as _;
 use std::sync::Arc;
 use std::time::Duration;
-use tally_domain::{ActionKind, Edition, ExactReason, Intent, Reason, Refusal};
+use tally_domain::{ActionKind, EditionRule, ExactReason, Intent, Reason, Refusal};
 use tally_ports::store::Write;
 use tally_ports::store::tokens::{ResealedCard, TokenRow, VaultWrite};
 use tally_proto::v1;
@@ -83,7 +83,7 @@ impl Update {
         if record.revision() != call.revision {
             return Err(Refusal::from(ExactReason::CARD_CHANGED).with("revision", record.revision().to_string()));
         }
-        let reports_changes = ctx.bundle().edition() >= Edition::Four;
+        let reports_changes = ctx.bundle().edition().has(EditionRule::CardUpdatesReportChanges);
         let changed = if reports_changes { self.change.differences_from(&record) } else { Vec::new() };
         if self.change.is_empty() {
             return Ok(Prepared { write: None, revision: record.revision(), replaces_holder: false, changed });

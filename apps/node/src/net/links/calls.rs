@@ -12,7 +12,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use prost::Message as _;
 use std::sync::Arc;
-use tally_domain::{Edition, NodeName, Reason, Refusal};
+use tally_domain::{EditionRule, NodeName, Reason, Refusal};
 use tally_proto::v1;
 use tokio::time::Instant;
 use tonic::{Code, Response, Status};
@@ -40,7 +40,7 @@ impl Link {
     fn stream(&self, peer: &NodeName, positions: &Arc<impl LogPositions>) -> Option<Arc<Stream>> {
         let may_accept = {
             let status = self.status.lock();
-            status.reachable && status.edition >= Some(Edition::Three.number())
+            status.reachable && EditionRule::MultiplexedCalls.is_supported_at(status.edition)
         };
         may_accept.then(|| self.multiplexer.stream(peer, &self.channel, positions)).flatten()
     }

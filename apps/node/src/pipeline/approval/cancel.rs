@@ -25,7 +25,7 @@ use tally_domain::key::change::join_names;
 use tally_domain::key::end::RetirementCertificate;
 use tally_domain::roster::Roster;
 use tally_domain::{
-    Action, ActionKind, ClientId, Edition, Epoch, NodeName, Quorum, Reason, Refusal, RequestId, Tenant, UnixMillis,
+    Action, ActionKind, ClientId, EditionRule, Epoch, NodeName, Quorum, Reason, Refusal, RequestId, Tenant, UnixMillis,
 };
 use tally_ports::store::{
     ApprovalWrite, AttemptState, CancellationRow, Conflict, RequestState, ReserveId, StoreError, Write, WriteBatch,
@@ -204,7 +204,7 @@ fn verify(ctx: &Pipeline, envelope: &Envelope) -> Result<Cancellation, Refusal> 
     if cancellation.tenant != roster_client.tenant || cancellation.cluster != roster.cluster {
         return Err(Reason::Acl.into());
     }
-    if cancellation.action.is_administrative() && bundle.edition() < Edition::Three {
+    if cancellation.action.is_administrative() && bundle.edition().lacks(EditionRule::DualControl) {
         let detail = "this request can be cancelled only under a policy bundle with `edition = 3`";
         return Err(Refusal::new(Reason::ParameterRange).with("detail", detail));
     }
@@ -285,7 +285,10 @@ fn check_not_forwarded_before_restore(ctx: &Pipeline, cancellation: &Cancellatio
     let tenant = &cancellation.tenant;
     let request = cancellation.request_id;
     let is_home = ctx.hsm_keys.get(&cancellation.key).is_some_and(|key| key.record.home == *ctx.name());
-    if !is_home || cancellation.action != ActionKind::Forward.category() || ctx.bundle().edition() < Edition::Three {
+    if !is_home
+        || cancellation.action != ActionKind::Forward.category()
+        || ctx.bundle().edition().lacks(EditionRule::CardForwards)
+    {
         return Ok(());
     }
     let not_before = match request::card_action_intent(ctx, tenant, request)? {

@@ -7,7 +7,7 @@ use crate::pipeline::state::Pipeline;
 use crate::pipeline::state::approvals::SigningFailure;
 use std::sync::Arc;
 use tally_domain::approval::Verdict;
-use tally_domain::{Approval, Edition, Reason, Refusal, Tenant, passkey};
+use tally_domain::{Approval, EditionRule, Reason, Refusal, Tenant, passkey};
 use tally_policy::{ApprovalPath, ApprovalRequirement, Quorum};
 use tally_ports::store::{ApprovalRow, PendingApprovalRow};
 use tally_proto::v1;
@@ -147,7 +147,9 @@ pub async fn with_approvals(
         } else {
             mark_awaiting(&mut request);
             // A new bundle may have voided some of the stored approvals.
-            if let Some(pending) = pending.as_ref().filter(|_| ctx.bundle().edition() >= Edition::Three) {
+            if let Some(pending) =
+                pending.as_ref().filter(|_| ctx.bundle().edition().has(EditionRule::ApprovalsOutliveBundles))
+            {
                 request.said.clone_from(&pending.said);
             }
             request.pending = pending;

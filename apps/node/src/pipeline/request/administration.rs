@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tally_domain::dsse::Envelope;
 use tally_domain::freeze::UnfreezeCertificate;
 use tally_domain::key::KeyState;
-use tally_domain::{ActionKind, Edition, Intent, NodeName, Reason, Refusal};
+use tally_domain::{ActionKind, EditionRule, Intent, NodeName, Reason, Refusal};
 use tally_signer::administration::{AdminRequest, AdminState};
 use tally_signer::admit::VerifiedIntent;
 
@@ -49,7 +49,7 @@ pub async fn verify_result(
     let intent = verified.intent();
     let violation = || Refusal::new(Reason::ProtocolViolation).with("round", "complete");
     let (state, created_by, record) = match intent.action_kind() {
-        _ if verified.edition() < Edition::Three => return Err(violation()),
+        _ if verified.edition().lacks(EditionRule::DualControl) => return Err(violation()),
         ActionKind::ChangeKek | ActionKind::ChangeDomain => {
             let entry = ctx.hsm_keys.get_for_tenant(&intent.tenant, &intent.key);
             return entry.filter(|entry| entry.record.home == *peer).map(|_| result).ok_or_else(violation);

@@ -17,7 +17,7 @@ use tally_chains::buffer;
 use tally_domain::detached::{ContentId, ContentRef};
 use tally_domain::dsse::Envelope;
 use tally_domain::transaction::TransactionContent;
-use tally_domain::{ClientId, Digest, Edition, ExactAction, Intent, NodeName, Reason, Refusal};
+use tally_domain::{ClientId, Digest, Edition, EditionRule, ExactAction, Intent, NodeName, Reason, Refusal};
 use tally_ports::store::{Write, WriteBatch};
 use tally_proto::v1;
 use tally_signer::admit::{self, VerifiedIntent};
@@ -107,7 +107,11 @@ pub fn is_stored(ctx: &Pipeline, id: ContentId) -> Result<bool, Refusal> {
 pub fn check_edition(edition: Edition) -> Result<(), Refusal> {
     let detail =
         "a file of more than 64 KiB needs a policy bundle with `edition = 2`; until then 256 transfers fit at most";
-    if edition < Edition::Two { Err(Refusal::new(Reason::Oversized).with("detail", detail)) } else { Ok(()) }
+    if edition.lacks(EditionRule::DetachedFiles) {
+        Err(Refusal::new(Reason::Oversized).with("detail", detail))
+    } else {
+        Ok(())
+    }
 }
 
 fn has_other_home(ctx: &Pipeline, intent: &Intent) -> bool {

@@ -12,7 +12,7 @@ use crate::telemetry::metrics::names::REFUSALS;
 use std::sync::Arc;
 use tally_audit::event::{BucketSnapshot, EventBody, IntentSender};
 use tally_domain::dsse::{Envelope, content_digest};
-use tally_domain::{ClientId, Edition, Intent, LimitId, Reason, Refusal};
+use tally_domain::{ClientId, EditionRule, Intent, LimitId, Reason, Refusal};
 use tally_ports::store::{ApprovalWrite, PendingApprovalRow, ReserveId, Tombstone, Write, WriteBatch};
 use tally_signer::admit::{self, VerifiedIntent, verdict};
 use tally_signer::hsm_sign;
@@ -278,7 +278,7 @@ fn summary(ctx: &Pipeline, verified: &VerifiedIntent) -> String {
     if let Ok(Some(import)) = ImportKey::read(verified.intent(), &ctx.bundle()) {
         return import.summary(verified.intent(), &ctx.bundle());
     }
-    if verified.intent().action_kind().is_administrative() && verified.edition() >= Edition::Three {
+    if verified.intent().action_kind().is_administrative() && verified.edition().has(EditionRule::DualControl) {
         let request = administration::read(ctx, verified.intent());
         return request.map(|request| request.summary(verified.intent(), &ctx.bundle())).unwrap_or_default();
     }

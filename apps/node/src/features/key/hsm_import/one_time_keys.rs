@@ -12,8 +12,8 @@ use crate::state::old_state;
 use tally_domain::digest::TaggedHash;
 use tally_domain::key::import::{HsmImportRequest, HsmImportTarget};
 use tally_domain::{
-    ClientId, Digest, Edition, ExactHsmKeySpec, ExactHsmScheme, ExactPurpose, ExactReason, KeyName, Reason, Refusal,
-    Tenant, UnixMillis,
+    ClientId, Digest, EditionRule, ExactHsmKeySpec, ExactHsmScheme, ExactPurpose, ExactReason, KeyName, Reason,
+    Refusal, Tenant, UnixMillis,
 };
 use tally_ports::hsm::{OneTimeKeyId, OneTimePublicKey};
 
@@ -98,7 +98,7 @@ fn is_used(ctx: &KeyContext, id: OneTimeKeyId) -> bool {
 
 /// Without a recovery key, the adapter accepts only signing keys that the HSM has generated.
 fn can_import(ctx: &KeyContext) -> bool {
-    ctx.config.recovery.is_some() && ctx.bundle().edition() >= Edition::Four
+    ctx.config.recovery.is_some() && ctx.bundle().edition().has(EditionRule::HsmKeyImports)
 }
 
 async fn load(ctx: &KeyContext, cache: &mut Option<Vec<OneTimePublicKey>>) -> Result<Vec<OneTimePublicKey>, Refusal> {
