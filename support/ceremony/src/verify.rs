@@ -10,7 +10,7 @@ use crate::file::Mode;
 use crate::record::Closing;
 use crate::run::{Phase, Run, TaskState};
 use crate::script::StepType::{Attest, RecoveryShare, Split};
-use tally_domain::{ApproverName, Edition};
+use tally_domain::{ApproverName, Edition, EditionRule};
 use tally_policy::Bundle;
 
 /// The subject of a check against a completed entry of `ceremonies.toml`.
@@ -171,7 +171,7 @@ fn check_wallet_address(run: &Run, edition: Edition, report: &mut Report) {
     let status = match stated.path {
         Some(_) => Status::Verified,
         // Release 0.3.0 accepted any text, such as a correct address without the path that is needed to find it.
-        None if edition < Edition::Four => Status::Note,
+        None if edition.lacks(EditionRule::CheckedImportAddresses) => Status::Note,
         None => Status::Failed,
     };
     let text = format!("the holder's stated address was compared with the imported key: {stated}");

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use tally_cli_support::clock::now;
 use tally_cli_support::output::error_chain;
 use tally_domain::balances::Balance;
-use tally_domain::{Edition, Tenant, UnixMillis};
+use tally_domain::{EditionRule, Tenant, UnixMillis};
 use tally_policy::Bundle;
 
 /// An unchanged summary is sent again after this time, for nodes that missed it, and to show that it is current.
@@ -94,7 +94,7 @@ impl Summaries {
         let Some((holdings, bundle)) = holdings.filter(|all| !all.is_empty()).zip(view.bundle.as_ref()) else {
             return Vec::new();
         };
-        if bundle.edition() < Edition::Three {
+        if bundle.edition().lacks(EditionRule::ReportedBalances) {
             return vec!["balances are not sent to the cluster, because that requires bundle edition 3".into()];
         }
         let owners: BTreeMap<_, _> = view.keys.iter().map(|key| (&key.name, &key.tenant)).collect();

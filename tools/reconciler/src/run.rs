@@ -25,7 +25,7 @@ use std::sync::mpsc::{Receiver, SyncSender};
 use std::time::{Duration, Instant};
 use tally_cli_support::output::{CommandOutput, Printer, error_chain};
 use tally_client::Exit;
-use tally_domain::{ClusterId, Digest, Edition, KeyName, UnixMillis};
+use tally_domain::{ClusterId, Digest, EditionRule, KeyName, UnixMillis};
 use tally_reload::{Live, Reloader, Status};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -230,7 +230,8 @@ impl Run {
         };
         alerts::track_doubts(&self.db, &report.alerting_doubts(), !report.is_starting())?;
         let mut has_more = self.courier.deliver(&self.db)? | !report.view.is_caught_up;
-        let takes_outcomes = report.view.bundle.as_ref().is_some_and(|bundle| bundle.edition() >= Edition::Two);
+        let takes_outcomes =
+            report.view.bundle.as_ref().is_some_and(|bundle| bundle.edition().has(EditionRule::ReportedOutcomes));
         if takes_outcomes && !self.options.is_dry_run {
             has_more |= self.outcomes.send(&self.db)?;
         }
@@ -286,7 +287,7 @@ impl Run {
             let error = holdings.as_ref().and_then(|holdings| holdings.error.as_ref()).filter(|_| !is_evm(id));
             warnings.extend(error.map(|error| format!("the balances on {id} are unknown: {error}")));
         }
-        if report.view.bundle.as_ref().is_some_and(|bundle| bundle.edition() < Edition::Two) {
+        if report.view.bundle.as_ref().is_some_and(|bundle| bundle.edition().lacks(EditionRule::ReportedOutcomes)) {
             warnings.push("outcomes are not sent to the cluster, because that requires bundle edition 2".into());
         }
         warnings.extend(self.outcomes.warnings().chain(self.courier.error.clone()));

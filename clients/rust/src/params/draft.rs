@@ -8,7 +8,7 @@ use tally_domain::detached::ContentRef;
 use tally_domain::dsse::Envelope;
 use tally_domain::intent::ENVELOPE_MAX_BYTES;
 use tally_domain::source::{self, ATTESTATIONS_MAX_BYTES, Attestation};
-use tally_domain::{Action, Edition, Intent, PayloadKind};
+use tally_domain::{Action, EditionRule, Intent, PayloadKind};
 use tally_tokenization::plaintext::field_with_pan;
 
 /// Space reserved for the envelope's overhead: the payload type, the key ID and a signature.
@@ -30,7 +30,7 @@ impl Draft {
         }
         let since = intent.payload_kind().ok().and_then(PayloadKind::detachable_since);
         // Content that only edition 3 detaches stays in the intent if it can, so that older bundles accept it.
-        let reserved = if since == Some(Edition::Two) { ATTESTATIONS_MAX_BYTES } else { 0 };
+        let reserved = if since == Some(EditionRule::DetachedFiles.since()) { ATTESTATIONS_MAX_BYTES } else { 0 };
         let fits = intent.to_bytes().len() + reserved + ENVELOPE_BYTES <= ENVELOPE_MAX_BYTES;
         if !fits && since.is_some() {
             let too_large = ClientError::Order { field: "content", want: "at most 16 MiB" };

@@ -20,7 +20,7 @@ use tally_domain::facts::{
 use tally_domain::key::change::ShareChange;
 use tally_domain::key::end::{KeyFacts, KeyRetirement, KeyShape};
 use tally_domain::{
-    Account, ApproverName, Backing, ClientId, Currency, Edition, ExactHsmKeySpec, ExactHsmScheme, ExactPurpose,
+    Account, ApproverName, Backing, ClientId, Currency, EditionRule, ExactHsmKeySpec, ExactHsmScheme, ExactPurpose,
     KeyName, KeySpec, NodeName, Purpose, Reason, Scheme, Threshold, UnixMillis,
 };
 use tally_policy::internals::{
@@ -182,7 +182,7 @@ impl Reader<'_> {
 
     fn ask_approval(&self, row: &CaseToml) -> Result<bool, BundleError> {
         let Some(given) = &row.ask_approval else { return Ok(false) };
-        if self.bundle.edition() < Edition::Four {
+        if self.bundle.edition().lacks(EditionRule::AskingForApproval) {
             return Err(self.source.error(given, Problem::NeedsEditionFour { what: "ask_approval" }));
         }
         if !matches!(self.action(row)?, CaseAction::Sign(_)) {
@@ -325,10 +325,9 @@ impl Reader<'_> {
     }
 
     fn payment(&self, row: &PaymentToml) -> Result<PaymentFacts, BundleError> {
-        let read = |text: &str| match self.bundle.edition() {
-            Edition::One => Account::parse(text),
-            Edition::Two | Edition::Three | Edition::Four => Account::parse(text).map(|account| account.canonical()),
-        };
+        let is_canonical = self.bundle.edition().has(EditionRule::CanonicalBankAccounts);
+        let read =
+            |text: &str| Account::parse(text).map(|account| if is_canonical { account.canonical() } else { account });
         let account = |given| self.source.value(given, "bank account", ACCOUNT_FORM, read);
         let currency = "an ISO 4217 code such as `EUR`";
         let currency = self.source.value(&row.currency, "currency", currency, Currency::parse)?;

@@ -5,7 +5,7 @@
 
 use super::editions::is_solana;
 use crate::example::EXAMPLE;
-use tally_domain::{Coded, Edition, ExactNetwork, Text, coded, phrase};
+use tally_domain::{Coded, EditionRule, ExactNetwork, Text, coded, phrase};
 use tally_policy::{Bundle, Effect, Files, UnsatisfiableQuorum};
 
 /// Returns the warnings for a bundle. A permit gets a warning if it does not cap the fee, implicitly affects other
@@ -60,7 +60,7 @@ pub(super) fn warnings(bundle: &Bundle, files: &Files) -> Vec<Text> {
 /// Nodes cannot look up the price of Solana's rent, and the default is the lowest one that is planned.
 fn rent_warnings(bundle: &Bundle) -> Vec<Text> {
     // Earlier editions have no such setting.
-    if bundle.edition() < Edition::Three {
+    if bundle.edition().lacks(EditionRule::MoreSolanaInstructions) {
         return Vec::new();
     }
     let listed = || bundle.networks().keys().filter_map(|key| Some((key, bundle.networks().get(key)?)));

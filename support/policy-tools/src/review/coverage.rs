@@ -4,7 +4,7 @@
 
 use serde_json::Value;
 use tally_domain::facts::BatchKind;
-use tally_domain::{Edition, ExactNetwork, Text, coded, phrase};
+use tally_domain::{EditionRule, ExactNetwork, Text, coded, phrase};
 use tally_policy::internals::{
     CALLS, CONSOLIDATE, Cap, FEE, FUND_DEPOSIT, Limit, POLICY, WARNINGS_MAX, file_text, is_call, path, reads_field,
     rule_spans, sides,
@@ -86,29 +86,29 @@ impl<'a> Permit<'a> {
                 && !denying.iter().any(|other| other.scope.key.as_deref().is_none_or(|other| Some(other) == key))
         };
         let limit = self.limits(&[Some("sign")]).into_iter().find(is_passed)?.id.clone();
-        let remedy = match (self.bundle.edition(), self.action) {
+        let remedy = match self.action {
             _ if !self.may_permit_batches() => return None,
-            (Edition::One | Edition::Two, _) => {
+            _ if self.bundle.edition().lacks(EditionRule::BatchPayouts) => {
                 phrase!(
                     "gap.edition",
                     "write `edition = 3` in bundle.toml, list the batch contracts under [[batch]] in contracts.toml, \
                      and narrow or remove this rule"
                 )
             }
-            (Edition::Three | Edition::Four, "sign_opaque") => {
+            "sign_opaque" => {
                 phrase!(
                     "gap.opaque",
                     "a batch that is not understood in full is opaque, so limit this rule to other chains or contracts"
                 )
             }
-            (Edition::Three | Edition::Four, "sign_typed_data") => {
+            "sign_typed_data" => {
                 phrase!(
                     "gap.account",
                     "list the Safe or the account under [[batch]] in contracts.toml, or make this rule require another \
                      `context.typed.primary`"
                 )
             }
-            (Edition::Three | Edition::Four, _) => {
+            _ => {
                 phrase!("gap.contract", "list the contract under [[batch]] in contracts.toml, and remove this rule")
             }
         };
@@ -118,6 +118,7 @@ impl<'a> Permit<'a> {
     fn may_permit_batches(&self) -> bool {
         let ast = &self.rule.ast;
         let batches = &self.bundle.contracts().batches;
+        let decodes_batches = self.bundle.edition().has(EditionRule::BatchPayouts);
         let may_be = |record, field, test: &dyn Fn(&str) -> bool| {
             let values = compared_values(ast, record, field);
             values.is_empty() || values.into_iter().any(test)
@@ -129,9 +130,12 @@ impl<'a> Permit<'a> {
             }
             "sign_opaque" => {
                 // From edition 3, a rule for specific contracts is a choice, unless they are listed for batches.
-                let is_batch_contract = |to: &str| match self.bundle.edition() {
-                    Edition::One | Edition::Two => to.starts_with("0x"),
-                    Edition::Three | Edition::Four => batches.addresses().any(|(address, _)| address == to),
+                let is_batch_contract = |to: &str| {
+                    if decodes_batches {
+                        batches.addresses().any(|(address, _)| address == to)
+                    } else {
+                        to.starts_with("0x")
+                    }
                 };
                 may_be("opaque", "chain", &is_evm)
                     && may_be("opaque", "to", &is_batch_contract)
@@ -139,11 +143,10 @@ impl<'a> Permit<'a> {
             }
             _ => self.bundle.contracts().functions_of(self.action).any(|(chain, address, function)| {
                 let is_known = BATCH_FUNCTIONS.contains(&function.name.as_str());
-                match self.bundle.edition() {
-                    Edition::One | Edition::Two => {
-                        is_known || function.name == "multiSend" || function.args.iter().any(|(_, kind)| kind.is_set())
-                    }
-                    Edition::Three | Edition::Four => is_known && batches.kind(chain, address).is_none(),
+                if decodes_batches {
+                    is_known && batches.kind(chain, address).is_none()
+                } else {
+                    is_known || function.name == "multiSend" || function.args.iter().any(|(_, kind)| kind.is_set())
                 }
             }),
         }

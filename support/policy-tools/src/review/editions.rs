@@ -1,6 +1,6 @@
 //! Warnings about the defects of editions 1 to 3, and about the rules and lists that edition 4 reads differently.
 
-use tally_domain::{Edition, ExactNetwork, Text, coded};
+use tally_domain::{EditionRule, ExactNetwork, Text, coded};
 use tally_policy::internals::{CONSOLIDATE, FUND_DEPOSIT, ListEntry, changes_under, reads_field, restarts};
 use tally_policy::{Bundle, Direction, Effect, Rule, changes, is_restrictive};
 
@@ -18,7 +18,7 @@ const ACCOUNT_INSTRUCTIONS: [&str; 8] = [
 
 /// The warnings for a bundle of an older edition.
 pub(super) fn defects(bundle: &Bundle) -> Vec<Text> {
-    if bundle.edition() >= Edition::Four {
+    if bundle.edition().has(EditionRule::ExplicitSolanaPayees) {
         return Vec::new();
     }
     let mut found = Vec::new();
@@ -29,7 +29,7 @@ pub(super) fn defects(bundle: &Bundle) -> Vec<Text> {
              requires the list; use edition 4"
         )
     }));
-    found.extend(program_permits(bundle).filter(|_| bundle.edition() == Edition::Three).map(|rule| {
+    found.extend(program_permits(bundle).filter(|_| bundle.edition().has(EditionRule::ProgramPayees)).map(|rule| {
         coded!(
             "edition.program_permit",
             "permit `{rule}` lets approvers pay a Solana address without a private key; use edition 4"
@@ -39,7 +39,9 @@ pub(super) fn defects(bundle: &Bundle) -> Vec<Text> {
     for rule in bundle.full_rules().iter().filter(|_| allows_opaque) {
         let id = &rule.id;
         let actions = rule.actions();
-        if (actions.is_empty() || actions.contains(&"sign_allowance")) && rule.can_fail(Edition::Four) {
+        if (actions.is_empty() || actions.contains(&"sign_allowance"))
+            && rule.can_fail(EditionRule::RestrictionsLiftNoDenial.since())
+        {
             found.push(coded!(
                 "edition.fallible_rule",
                 "rule `{id}` can fail to evaluate, and is then ignored for allowances of unlisted tokens; use edition 4"
@@ -69,8 +71,8 @@ pub(super) fn of_change(previous: &Bundle, draft: &Bundle) -> Vec<Text> {
             )
         })
         .collect();
-    if previous.edition() < Edition::Four && is_restrictive(&all) {
-        let unproven = changes_under(previous, draft, Edition::Four);
+    if previous.edition().lacks(EditionRule::RestrictionsLiftNoDenial) && is_restrictive(&all) {
+        let unproven = changes_under(previous, draft, EditionRule::RestrictionsLiftNoDenial.since());
         let unproven = unproven.iter().filter(|change| change.direction == Direction::Permissive);
         found.extend(unproven.map(|change| {
             coded!(
@@ -79,7 +81,9 @@ pub(super) fn of_change(previous: &Bundle, draft: &Bundle) -> Vec<Text> {
             )
         }));
     }
-    if previous.edition() < Edition::Four && draft.edition() >= Edition::Four {
+    if previous.edition().lacks(EditionRule::ExplicitSolanaPayees)
+        && draft.edition().has(EditionRule::ExplicitSolanaPayees)
+    {
         found.extend(vouching_lists(draft).map(|list| {
             coded!(
                 "edition.list_changes",
@@ -87,7 +91,8 @@ pub(super) fn of_change(previous: &Bundle, draft: &Bundle) -> Vec<Text> {
                  requires it; payments to them must name the owner"
             )
         }));
-        found.extend(program_permits(draft).filter(|_| previous.edition() == Edition::Three).map(|rule| {
+        found
+            .extend(program_permits(draft).filter(|_| previous.edition().has(EditionRule::ProgramPayees)).map(|rule| {
             coded!(
                 "edition.permit_changes",
                 "under edition 4, permit `{rule}` no longer allows a Solana address without a private key, unless it \

@@ -7,7 +7,7 @@ use bitcoin::{ScriptBuf, TapNodeHash};
 use tally_chains::bitcoin::{BadPsbt, Psbt, prevouts};
 use tally_chains::{Decoded, Job, Wallet};
 use tally_domain::facts::Facts;
-use tally_domain::{DerivationPath, Digest, Edition, Intent, Scheme};
+use tally_domain::{DerivationPath, Digest, Edition, EditionRule, Intent, Scheme};
 
 /// The transaction of a signed PSBT.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,7 +62,10 @@ fn decode(wallet: &Wallet, intent: &Intent) -> Option<Decoded> {
     let wallet = Wallet { account: intent.path.clone(), ..wallet.clone() };
     let content = intent.transaction();
     let receiving = content.as_ref().map_or(&[][..], |content| content.receiving_paths());
-    (Edition::Two.number()..=Edition::NEWEST.number()).rev().filter_map(Edition::from_number).find_map(|edition| {
-        wallet.decode_with_receivers(edition, format, &intent.chain, intent.payload(), receiving).ok()
-    })
+    (EditionRule::BitcoinAndSolana.since().number()..=Edition::NEWEST.number())
+        .rev()
+        .filter_map(Edition::from_number)
+        .find_map(|edition| {
+            wallet.decode_with_receivers(edition, format, &intent.chain, intent.payload(), receiving).ok()
+        })
 }

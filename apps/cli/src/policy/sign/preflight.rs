@@ -5,7 +5,7 @@ use futures_util::future::join_all;
 use tally_cli_support::output::field;
 use tally_cli_support::profile::ProfileArg;
 use tally_client::{Client, NodeInfo};
-use tally_domain::{Edition, NodeName};
+use tally_domain::{Edition, EditionRule, NodeName};
 use tally_policy::{Bundle, renewal};
 
 /// Fails if the nodes would refuse the bundle. Returns a warning if it is not known whether they support its edition.
@@ -66,5 +66,5 @@ fn supports(statuses: &[NodeInfo], name: &NodeName, edition: Edition) -> Option<
     }
     // Version 0.1 reports no editions. A node that does report them supports edition 2, and perhaps no later one.
     let peer = statuses.iter().find(|status| status.node == *name)?.peers.iter().find(|peer| peer.reachable)?;
-    peer.edition.map_or(Some(false), |_| (edition == Edition::Two).then_some(true))
+    peer.edition.map_or(Some(false), |_| (edition == EditionRule::EditionReports.since()).then_some(true))
 }

@@ -17,7 +17,7 @@ use tally_audit::event::TokensUsed;
 use tally_domain::approval::ExtendedWindow;
 use tally_domain::time::{APPROVED_INTENT_VALIDITY_MAX_MS, CLOCK_TOLERANCE_MS};
 use tally_domain::vote::VoteBody;
-use tally_domain::{Action, Approval, Digest, Edition, Intent, RequestId, UnixMillis};
+use tally_domain::{Action, Approval, Digest, EditionRule, Intent, RequestId, UnixMillis};
 
 /// The number of valid approvals of one intent that are counted. It is far above what a rule can require, and bounds
 /// the memory that a malicious approver can occupy. Ignoring an approval can only add a finding.
@@ -118,7 +118,7 @@ impl Walk<'_> {
     /// The request's last permit, if its bundle has an edition in which administration can require approvals.
     fn administrative_permit(&self, request: &RequestKey) -> Option<LoggedPermit> {
         let permit = LAST_PERMITS.get(&self.cx.db, request, &self.id)?;
-        (self.cx.rules(&permit.bundle)?.edition() >= Edition::Three).then_some(permit)
+        (self.cx.rules(&permit.bundle)?.edition().has(EditionRule::DualControl)).then_some(permit)
     }
 
     fn check_approved_at(&mut self, request: &RequestKey, intent: Digest, time: UnixMillis) -> Result<(), Problem> {
@@ -136,7 +136,7 @@ impl Walk<'_> {
     /// Whether the approval can count under this bundle. If the bundle was not supplied, the node is trusted on that.
     fn holds_under(&self, logged: &LoggedApproval, bundle: Digest) -> bool {
         let Some(rules) = self.cx.rules(&bundle) else { return true };
-        if rules.edition() < Edition::Three {
+        if rules.edition().lacks(EditionRule::ApprovalsOutliveBundles) {
             return logged.approval.bundle == bundle;
         }
         let keys = rules.keys(&logged.approval.approver).unwrap_or_default();

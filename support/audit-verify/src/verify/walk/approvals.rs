@@ -14,7 +14,7 @@ use tally_audit::event::ApprovalPending;
 use tally_domain::approval::{ExtendedWindow, Verdict};
 use tally_domain::cancel::Cancellation;
 use tally_domain::dsse::{Envelope, content_digest};
-use tally_domain::{Action, Approval, Digest, Edition, Intent, UnixMillis};
+use tally_domain::{Action, Approval, Digest, EditionRule, Intent, UnixMillis};
 
 /// Maximum time between a permit decision and its entry. A permit is logged again when limit budget becomes available,
 /// which can be at the end of the longest call.
@@ -138,7 +138,9 @@ impl Walk<'_> {
             Approval::verify(envelope, &keys).map(drop).map_err(ApprovalProblem::from)
         };
         let Some(Err(problem)) = self.cx.rules(&approval.bundle).as_deref().map(verify) else { return Ok(()) };
-        let holds = |rules: &dyn BundleRules| rules.edition() >= Edition::Three && verify(rules).is_ok();
+        let holds = |rules: &dyn BundleRules| {
+            rules.edition().has(EditionRule::ApprovalsOutliveBundles) && verify(rules).is_ok()
+        };
         // The active bundle is tried first, because the search may have to load every other one.
         let active = self.state.bundles.active.and_then(|bundle| self.cx.rules(&bundle));
         if active.as_deref().is_some_and(holds) || self.cx.any_rules(&holds) { Ok(()) } else { Err(problem) }

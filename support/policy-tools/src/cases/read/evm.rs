@@ -2,7 +2,7 @@
 
 use super::opaque::{BatchToml, batch};
 use super::{Reader, TIME_FORM, parse_utc};
-use tally_domain::Edition;
+use tally_domain::EditionRule;
 use tally_domain::facts::{
     Allowance, AllowanceCap, Amount, AssetRef, BATCH_PAYMENTS_MAX, BatchKind, CANCEL_NONCE, Facts, Movement,
     OpaqueFacts, Paths, TransactionFacts, TypedDataFacts, UndecodedCall,
@@ -123,7 +123,9 @@ impl Reader<'_> {
 
     pub(super) fn transfer(&self, row: &TransferToml) -> Result<Facts, BundleError> {
         let chain = row.chain.get_ref();
-        if network_in(self.bundle.edition(), chain).is_some() && self.bundle.edition() >= Edition::Two {
+        if network_in(self.bundle.edition(), chain).is_some()
+            && self.bundle.edition().has(EditionRule::BitcoinAndSolana)
+        {
             let given = chain.clone();
             let want = "an EVM chain; a case for Bitcoin, Solana or Tron uses `spend`";
             return Err(self.source.error(&row.chain, Problem::Value { what: "chain for a transfer", given, want }));

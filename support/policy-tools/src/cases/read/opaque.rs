@@ -4,7 +4,7 @@ use super::Reader;
 use tally_domain::facts::{
     Amount, BATCH_PAYMENTS_MAX, Batch, BatchContract, BatchKind, Expiry, OpaqueFacts, TransactionFacts,
 };
-use tally_domain::{ChainFamily, Edition, ExactNetwork};
+use tally_domain::{ChainFamily, EditionRule, ExactNetwork};
 use tally_policy::internals::KIND_FORM;
 use tally_policy::{BundleError, Problem};
 use toml::Spanned;
@@ -34,10 +34,14 @@ pub(super) struct BatchToml {
 impl Reader<'_> {
     pub(super) fn opaque(&self, row: &OpaqueToml) -> Result<OpaqueFacts, BundleError> {
         let chain = row.chain.get_ref();
-        let instructions = row.instructions.as_ref().map(|all| self.since_three("instructions", all)).transpose()?;
+        let instructions = row
+            .instructions
+            .as_ref()
+            .map(|all| self.if_supported(EditionRule::OpaqueInstructions, "instructions", all))
+            .transpose()?;
         let is_solana = ExactNetwork::of_chain(chain).is_some_and(|network| network.family() == ChainFamily::Solana);
         let expires = instructions.is_some() && is_solana && !row.durable;
-        if let Some(value) = row.value.as_ref().filter(|_| self.bundle.edition() < Edition::Four) {
+        if let Some(value) = row.value.as_ref().filter(|_| self.bundle.edition().lacks(EditionRule::OpaqueOutlay)) {
             return Err(self.source.error(value, Problem::NeedsEditionFour { what: "value" }));
         }
         Ok(OpaqueFacts {
@@ -51,8 +55,12 @@ impl Reader<'_> {
 
     pub(super) fn batch_contract(&self, row: &BatchToml) -> Result<BatchContract, BundleError> {
         let parse = |name: &str| BatchKind::ALL.into_iter().find(|kind| kind.as_str() == name);
-        let kind =
-            self.source.value(self.since_three("batch", &row.kind)?, "kind of batch contract", KIND_FORM, parse)?;
+        let kind = self.source.value(
+            self.if_supported(EditionRule::BatchPayouts, "batch", &row.kind)?,
+            "kind of batch contract",
+            KIND_FORM,
+            parse,
+        )?;
         Ok(BatchContract { kind, address: self.address(&row.address)? })
     }
 }

@@ -1,13 +1,13 @@
 //! Parses the derivation paths with which a policy test case describes the key's own addresses.
 
 use super::Reader;
-use tally_domain::{DerivationPath, Edition};
+use tally_domain::{DerivationPath, EditionRule};
 use tally_policy::{BundleError, Problem};
 use toml::Spanned;
 
 impl Reader<'_> {
     pub(super) fn path(&self, field: &'static str, given: &Spanned<String>) -> Result<DerivationPath, BundleError> {
-        let given = self.since_three(field, given)?;
+        let given = self.if_supported(EditionRule::OwnAddresses, field, given)?;
         let want = "a path such as `m/0/7`, without hardened steps";
         self.source.value(given, "derivation path", want, |text| DerivationPath::parse(text).ok())
     }
@@ -16,7 +16,7 @@ impl Reader<'_> {
     pub(super) fn paying_path(&self, given: Option<&Spanned<String>>) -> Result<Option<DerivationPath>, BundleError> {
         match given {
             Some(path) => self.path("from_path", path).map(Some),
-            None => Ok((self.bundle.edition() >= Edition::Three).then(DerivationPath::default)),
+            None => Ok(self.bundle.edition().has(EditionRule::OwnAddresses).then(DerivationPath::default)),
         }
     }
 
@@ -37,14 +37,15 @@ impl Reader<'_> {
     }
 
     /// Refuses a setting that describes a fact of edition 3 in an older bundle.
-    pub(super) fn since_three<'g, T>(
+    pub(super) fn if_supported<'g, T>(
         &self,
+        rule: EditionRule,
         field: &'static str,
         given: &'g Spanned<T>,
     ) -> Result<&'g Spanned<T>, BundleError> {
-        match self.bundle.edition() {
-            Edition::One | Edition::Two => Err(self.source.error(given, Problem::SettingNeedsEditionThree { field })),
-            Edition::Three | Edition::Four => Ok(given),
+        if self.bundle.edition().lacks(rule) {
+            return Err(self.source.error(given, Problem::SettingNeedsEditionThree { field }));
         }
+        Ok(given)
     }
 }

@@ -5,7 +5,7 @@ use tally_domain::facts::{
     AssetRef, CLOSE_ACCOUNT, CREATE_ACCOUNT, CREATE_NONCE_ACCOUNT, Delegation, DurableNonce, Paths, Payee, Payout,
     SpendFacts, SpendTerms, TRANSFER,
 };
-use tally_domain::{ChainFamily, DerivationPath, Edition, ExactNetwork, Network, UnixMillis};
+use tally_domain::{ChainFamily, DerivationPath, EditionRule, ExactNetwork, Network, UnixMillis};
 use tally_policy::internals::{milliseconds, network_in};
 use tally_policy::{BundleError, Problem};
 use toml::Spanned;
@@ -88,7 +88,7 @@ impl Reader<'_> {
         let (mut retained, payouts): (Vec<_>, Vec<_>) = all.into_iter().partition(is_retained);
         if let Some(change) = &row.change {
             let treasury = self.bundle.wallets().get(key).any_treasury_path();
-            let treasury = treasury.filter(|_| self.bundle.edition() >= Edition::Four);
+            let treasury = treasury.filter(|_| self.bundle.edition().has(EditionRule::ChangeOnlyAtTreasury));
             let paths = Paths { to: Some(from.clone().or(treasury).unwrap_or_default()), from };
             let amount = self.coins(network, change)?.into();
             retained.push(Payout { paths, ..Payout::transfer(AssetRef::Native, amount, String::new()) });
@@ -162,7 +162,9 @@ impl Reader<'_> {
                 exclusion_outpoint: [0; 36],
             },
             ChainFamily::Solana => {
-                let sponsored = row.sponsored.iter().map(|party| self.address(self.since_three("sponsored", party)?));
+                let sponsored = row.sponsored.iter().map(|party| {
+                    self.address(self.if_supported(EditionRule::MoreSolanaInstructions, "sponsored", party)?)
+                });
                 SpendTerms::Solana {
                     fee_payer: None,
                     rent: row.rent.as_ref().map_or(Ok(0), |rent| self.coins(network, rent))?,

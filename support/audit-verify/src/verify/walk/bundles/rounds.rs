@@ -8,7 +8,7 @@ use tally_domain::activation::rounds::{Declined, NO_ROUND, Round, Stance, VoteKi
 use tally_domain::activation::{BundleCertificate, BundleVote, ReadyProof};
 use tally_domain::boot::SignedMessage;
 use tally_domain::roster::Roster;
-use tally_domain::{Digest, Edition, NodeName, Quorum};
+use tally_domain::{Digest, EditionRule, NodeName, Quorum};
 
 /// What a log's node has signed about the successors of its active bundle.
 #[derive(Default)]
@@ -55,7 +55,7 @@ impl Walk<'_> {
     ) -> Result<(), BundleProblem> {
         let Some(previous) = self.cx.facts(&vote.previous) else { return Ok(()) };
         let is_permanent = vote.round == NO_ROUND;
-        if is_permanent == (previous.edition < Edition::Four) {
+        if is_permanent == previous.edition.lacks(EditionRule::VotingRounds) {
             return Ok(());
         }
         let voters = certificate.votes.iter().flat_map(|message| BundleVote::verify(message, roster));
