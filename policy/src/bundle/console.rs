@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tally_domain::passkey::{AssertionRules, CONSOLES_NEEDED_MAX, CredentialKey, Passkey, RelyingParty, mnemonic};
 use tally_domain::roster::Roster;
-use tally_domain::{ApproverName, EditionRule, NodeName};
+use tally_domain::{ApproverName, Edition, EditionRule, NodeName};
 use toml::Spanned;
 
 /// The maximum number of passkeys per user: enough for a phone, a laptop, a spare key in a safe, and their

@@ -10,7 +10,7 @@ use super::terms::Terms;
 use super::tree::Element;
 use super::value::{self, Decimal};
 use tally_domain::facts::{Amount, CreditTransfer, PaymentBlock, PaymentFacts};
-use tally_domain::{Currency, EditionRule, phrase};
+use tally_domain::{Currency, Edition, EditionRule, phrase};
 
 /// Maximum number of transfers in a file. The approval text has one line per transfer, and should fit the default gRPC
 /// client limit of 4 MiB.
