@@ -134,7 +134,7 @@ struct Args {
     /// Convert the node's store so that the previous release can open it, and exit.
     ///
     /// No request or log entry is lost, and the next start of this version migrates the store again. It is refused once
-    /// a bundle of edition 4 is active.
+    /// the active bundle has an edition that the previous release cannot read.
     ///
     /// This node must be stopped.
     #[arg(long)]

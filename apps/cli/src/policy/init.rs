@@ -9,7 +9,7 @@ use tally_policy_tools::EXAMPLE;
 
 /// The `bundle.toml` of a new cluster.
 pub const FIRST_HEADER: &str = r#"version = 1             # increment for each new bundle
-edition = 4             # fixes how requests are decoded and charged; upgrade older nodes first
+edition = 5             # fixes how requests are decoded and charged; upgrade older nodes first
 ecdsa_engine = "native" # the threshold ECDSA implementation; every later bundle must keep this line
 time_lock = "24h"       # the delay of permissive changes, during which they can be vetoed
 max_validity = "30d"    # the longest validity period of a signed bundle

@@ -22,14 +22,16 @@ pub enum Edition {
     Three,
     /// The edition of release 0.4.0.
     Four,
+    /// The edition of release 0.5.0.
+    Five,
 }
 
 impl Edition {
     /// The newest edition that this program reads. It reads all earlier ones too.
-    pub const NEWEST: Self = Self::Four;
+    pub const NEWEST: Self = Self::Five;
 
     /// The newest edition that the previous release reads. Its rules, and those of earlier editions, never change.
-    pub const RELEASED: Self = Self::Three;
+    pub const RELEASED: Self = Self::Four;
 
     /// Whether the rule applies under this edition.
     pub const fn has(self, rule: EditionRule) -> bool {
@@ -48,6 +50,7 @@ impl Edition {
             Self::Two => 2,
             Self::Three => 3,
             Self::Four => 4,
+            Self::Five => 5,
         }
     }
 
@@ -58,6 +61,7 @@ impl Edition {
             2 => Some(Self::Two),
             3 => Some(Self::Three),
             4 => Some(Self::Four),
+            5 => Some(Self::Five),
             _ => None,
         }
     }

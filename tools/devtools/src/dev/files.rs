@@ -48,7 +48,7 @@ pub const ANVIL_URL: &str = "http://127.0.0.1:8545";
 pub const USDC_UNIT: u64 = 1_000_000;
 
 /// `bundle.toml`
-pub const BUNDLE: &str = "version = 1\nedition = 4\necdsa_engine = \"native\"\n";
+pub const BUNDLE: &str = "version = 1\nedition = 5\necdsa_engine = \"native\"\n";
 
 /// `assets.toml`
 pub const ASSETS: &str = include_str!("assets.toml");

@@ -57,6 +57,7 @@ mod tests {
     #[test]
     fn notices_name_only_the_defects_that_apply_and_leave_the_cluster_healthy() {
         assert_eq!((old_edition(Edition::NEWEST), legacy_engine(EcdsaEngine::Native)), (None, None));
+        assert_eq!(old_edition(Edition::Four), None);
         assert!(!legacy_engine(EcdsaEngine::Legacy).unwrap().is_critical());
         for (edition, permits_rejected) in [(Edition::One, true), (Edition::Two, true), (Edition::Three, false)] {
             let notice = old_edition(edition).unwrap();

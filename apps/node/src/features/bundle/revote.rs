@@ -35,7 +35,7 @@ pub fn accept_revote(config: &Config, active_version: u64) -> anyhow::Result<Str
     Ok(format!(
         "accepted for {} days: while version {active_version} is the active bundle, {} takes part only in a revote on \
          its successor; no restart is needed\n\
-         this has no effect under another version or under edition 4; otherwise `tally node status` soon shows the consent",
+         this has no effect under another version or from edition 4 on; otherwise `tally node status` soon shows the consent",
         consent::VALID_DAYS,
         config.name
     ))
@@ -69,7 +69,7 @@ pub(super) fn check_same_kind(active: &Bundle, own: VoteKind, asked: VoteKind) -
         VoteKind::Repeatable if is_revote(active, own) => {
             format!("its operator has run {command}, but the operator of the asking node has not")
         }
-        VoteKind::Repeatable => "edition 4 has no permanent votes".into(),
+        VoteKind::Repeatable => "this edition has no permanent votes".into(),
     };
     Err(Refusal::new(Reason::BundleWaits).with("detail", detail))
 }

@@ -244,4 +244,6 @@ rules! {
         /// Approvers see the calls of Safe's MultiSend 1.4.1 on zkSync.
         ZkSyncMultiSend,
     }
+
+    Five {}
 }
