@@ -11,7 +11,7 @@ use tally_audit::event::Event;
 use tally_domain::dsse::Envelope;
 use tally_domain::reservation::horizon_ms;
 use tally_domain::time::{CLOCK_TOLERANCE_MS, format_duration};
-use tally_domain::{Edition, EditionRule, Intent, Refusal, RequestId, SinkName, UnixMillis};
+use tally_domain::{EditionRule, Intent, Refusal, RequestId, SinkName, UnixMillis};
 use tally_ports::store::TreeHashes as _;
 
 /// A reason to keep entries whose retention has ended.
