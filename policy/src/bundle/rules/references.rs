@@ -201,3 +201,15 @@ fn account(id: &str) -> Option<Finding> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `check_entity` names edition 4 for each action that it does not list.
+    #[test]
+    fn no_action_needs_a_later_edition_than_its_message_names() {
+        let named = Edition::Four;
+        assert_eq!(actions::names(|action| action.since > named).next(), None);
+    }
+}

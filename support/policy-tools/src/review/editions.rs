@@ -18,7 +18,9 @@ const ACCOUNT_INSTRUCTIONS: [&str; 8] = [
 
 /// The warnings for a bundle of an older edition.
 pub(super) fn defects(bundle: &Bundle) -> Vec<Text> {
-    if bundle.edition().has(EditionRule::ExplicitSolanaPayees) {
+    let corrections =
+        [EditionRule::ExplicitSolanaPayees, EditionRule::FailingRulesDenyAllowances, EditionRule::SolanaAccountControl];
+    if corrections.into_iter().all(|rule| bundle.edition().has(rule)) {
         return Vec::new();
     }
     let mut found = Vec::new();

@@ -50,7 +50,7 @@ pub fn quorum_is_newer_than_0_1(ctx: &BundleContext, active: &Bundle) -> bool {
 /// The nodes not known to run version 0.1. A node that has not reported its edition may be newer.
 fn newer<'a>(reported: impl Iterator<Item = (&'a NodeName, Option<u32>)>) -> BTreeSet<NodeName> {
     reported
-        .filter(|(_, supported)| !EditionRule::NodeChanges.is_missing_at(*supported))
+        .filter(|(_, supported)| !EditionRule::RevocationsAreImmediate.is_missing_at(*supported))
         .map(|(name, _)| name.clone())
         .collect()
 }

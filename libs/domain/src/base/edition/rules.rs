@@ -27,7 +27,7 @@ rules! {
         AttributionSuffixes,
         /// Keys sign Bitcoin and Solana transactions, and bundles can have their addresses and `networks.toml`.
         BitcoinAndSolana,
-        /// A bank account has one name in facts, lists and limits, however a file writes it.
+        /// A bank account has one name, however a file writes it, and an IBAN must have its country's form.
         CanonicalBankAccounts,
         /// `also` in `assets.toml` names a token contract that moves a native coin.
         CoinsWithTokenInterface,
@@ -75,6 +75,8 @@ rules! {
         ReportedOutcomes,
         /// Intents carry attestations of the providers in `sources.toml`, which rules and approvers see.
         RiskProviders,
+        /// Nodes vote at once for a bundle that only takes rights away.
+        RevocationsAreImmediate,
         /// Typed data cannot have a JSON number that a double would round.
         SafeJsonNumbers,
         /// Facts include what follows from the signer's address, such as that a message names another signer.
@@ -88,11 +90,11 @@ rules! {
         ApprovalWindows,
         /// An approval stays valid under a new bundle if it passes that bundle's checks.
         ApprovalsOutliveBundles,
-        /// A call of a listed batch contract is decoded into payments, which can use more limit buckets.
+        /// A call of a listed batch contract is decoded into payments, with larger bounds on calls and buckets.
         BatchPayouts,
         /// Keys sign Bitcoin messages in the format of BIP-137.
         Bip137Messages,
-        /// Bitcoin transactions can create and spend anchors, and version 3 has its own size limits.
+        /// Bitcoin transactions can create and spend anchors, and must meet more of the size limits for relay.
         BitcoinAnchors,
         /// A node logs its program and its HSM at each start.
         BootMachine,
@@ -164,7 +166,7 @@ rules! {
         Retention,
         /// A renewal can start in the future, and yields to a pending change.
         ScheduledRenewals,
-        /// Keys sign Tron transactions, and bundles can have Tron addresses.
+        /// Keys sign Tron transactions, but never as a plain message, and bundles can have Tron addresses.
         Tron,
         /// With a presignature, a request under a limit needs two calls instead of a session.
         TwoCallSigning,
