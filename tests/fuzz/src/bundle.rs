@@ -126,7 +126,10 @@ pub fn file(bytes: &[u8]) -> Verdict {
         }
         PRICES => {
             let mut files = one_rule_bundle();
-            files.insert("bundle.toml".into(), b"version = 1\nedition = 4\n".into());
+            files.insert(
+                "bundle.toml".into(),
+                format!("version = 1\nedition = {}\n", tally_domain::Edition::NEWEST).into(),
+            );
             files
         }
         test_path if test_path.starts_with("tests/") => example(),

@@ -185,9 +185,9 @@ impl World {
         Self { bundle: load_bundle(&mut self.files, 1, EcdsaEngine::Native), ..self }
     }
 
-    /// The same cluster under edition 4, with the native ECDSA engine.
-    pub fn with_edition_four(mut self) -> Self {
-        self.files.insert("bundle.toml".into(), "version = 1\nedition = 4\necdsa_engine = \"native\"\n".into());
+    /// The same cluster under the newest edition, with the native ECDSA engine.
+    pub fn with_newest_edition(mut self) -> Self {
+        self.files.insert("bundle.toml".into(), format!("version = 1\n{}\n", newest_settings()).into());
         Self { bundle: Arc::new(Bundle::load(&self.files).expect("the simulation's bundle loads")), ..self }
     }
 
@@ -339,12 +339,17 @@ impl World {
     }
 }
 
-/// Writes `bundle.toml`, with the edition that the engine needs, and loads the files. Edition 4 stays.
+fn newest_settings() -> String {
+    format!("edition = {}\necdsa_engine = \"native\"", tally_domain::Edition::NEWEST)
+}
+
+/// Writes `bundle.toml`, with the edition that the engine needs, and loads the files. The newest edition stays.
 fn load_bundle(files: &mut BTreeMap<String, Vec<u8>>, version: u64, engine: EcdsaEngine) -> Arc<Bundle> {
-    let has_four = files.get("bundle.toml").is_some_and(|file| String::from_utf8_lossy(file).contains("edition = 4"));
+    let newest = newest_settings();
+    let is_newest = files.get("bundle.toml").is_some_and(|file| String::from_utf8_lossy(file).contains(&newest));
     let settings = match engine {
         EcdsaEngine::Legacy => "edition = 2",
-        EcdsaEngine::Native if has_four => "edition = 4\necdsa_engine = \"native\"",
+        EcdsaEngine::Native if is_newest => &newest,
         EcdsaEngine::Native => "edition = 3\necdsa_engine = \"native\"",
     };
     files.insert("bundle.toml".into(), format!("version = {version}\n{settings}\n").into());

@@ -98,17 +98,19 @@ pub struct Generator<'a> {
     has_prices: bool,
 }
 
+const NEWEST_EDITION: u8 = tally_domain::Edition::NEWEST.number() as u8;
+
 impl<'a> Generator<'a> {
     pub fn new(random: &'a Random) -> Self {
-        let edition = random.maybe(25, &[1, 2, 2, 3, 3]).unwrap_or(4);
-        let has_any_topic = edition == 4 || edition == 3 && random.percent(30);
+        let edition = random.maybe(25, &[1, 2, 2, 3, 3]).unwrap_or(NEWEST_EDITION);
+        let has_any_topic = edition >= 4 || edition == 3 && random.percent(30);
         let topic = if has_any_topic { random.pick(&Topic::WEIGHTED) } else { Topic::Protection };
         Self { random, edition, topic, has_prices: false }
     }
 
     pub fn with_prices(random: &'a Random) -> Self {
         let topics: Vec<_> = Topic::WEIGHTED.into_iter().filter(|topic| !topic.assets().is_empty()).collect();
-        Self { random, edition: 4, topic: random.pick(&topics), has_prices: true }
+        Self { random, edition: NEWEST_EDITION, topic: random.pick(&topics), has_prices: true }
     }
 
     pub fn draft(&self) -> Draft {

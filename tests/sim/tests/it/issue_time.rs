@@ -41,7 +41,7 @@ fn offline_rounds_may_outlast_the_lifetime_of_a_certificate_only_from_edition_th
 fn one_slow_signature_finds_its_voters_only_from_edition_four() {
     let world = || World::new(3, 2, None);
     for (world, expected) in
-        [(world().with_edition_four(), Ok(())), (world().with_native_engine(), Err(Reason::Voters))]
+        [(world().with_newest_edition(), Ok(())), (world().with_native_engine(), Err(Reason::Voters))]
     {
         let genesis = genesis(world, 2);
         let mut cluster = Cluster::new(&genesis, 1, Faults::NONE);

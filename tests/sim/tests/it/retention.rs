@@ -162,7 +162,7 @@ fn synced_with_marks(genesis: &Genesis, marks: [u64; 2]) -> Cluster {
 }
 
 fn edition_four() -> Genesis {
-    Genesis::from_world(World::new(3, 0, None).with_edition_four(), Scheme::Ed25519, 2, 7)
+    Genesis::from_world(World::new(3, 0, None).with_newest_edition(), Scheme::Ed25519, 2, 7)
 }
 
 #[test]

@@ -17,7 +17,7 @@ static WITNESSED: LazyLock<Genesis> = LazyLock::new(|| edition_four(2));
 const UNITS: usize = 10;
 
 fn edition_four(witnesses: u8) -> Genesis {
-    Genesis::from_world(World::new(3, witnesses, Some(LIMIT)).with_edition_four(), Scheme::Ed25519, 2, 7)
+    Genesis::from_world(World::new(3, witnesses, Some(LIMIT)).with_newest_edition(), Scheme::Ed25519, 2, 7)
 }
 
 fn message(genesis: &Genesis, id: u8) -> Envelope {
