@@ -3,6 +3,7 @@
 mod bindings;
 mod cycles;
 mod documents;
+mod editions;
 mod folders;
 mod habits;
 mod layers;
@@ -14,6 +15,7 @@ mod statements;
 mod surface;
 mod testing;
 mod tree;
+mod words;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -21,6 +23,7 @@ use std::path::{Path, PathBuf};
 use anyhow::bail;
 
 use tree::Tree;
+pub use words::WORDS_MAX;
 
 /// A violation of a rule.
 #[derive(Debug)]
@@ -50,6 +53,7 @@ pub fn inspect(root: &Path) -> anyhow::Result<Vec<Finding>> {
     findings.extend(specification::check(root, &tree.files));
     findings.extend(testing::check(root, &tree)?);
     findings.extend(surface::check(root, &tree)?);
+    findings.extend(words::check(root)?);
     let requirements = documents::requirements(root);
     let released = sdk::released(root);
     for file in &tree.files {
@@ -60,6 +64,7 @@ pub fn inspect(root: &Path) -> anyhow::Result<Vec<Finding>> {
         findings.extend(documents::check_ids(&requirements, file));
         findings.extend(sdk::check(&released, file));
         findings.extend(bindings::check(file));
+        findings.extend(editions::check(file));
     }
     Ok(findings)
 }

@@ -448,3 +448,41 @@ fn the_crates_and_listeners_of_tallyd_must_match_their_list() {
     ];
     assert_eq!(problems, expected);
 }
+
+#[test]
+fn editions_are_asked_for_rules_and_only_tests_select_them_by_number() {
+    let in_product = |code: &str| pure_source(&format!("fn f() {{ {code} }}"));
+    let in_test = |code: &str| pure_source(&format!("#[cfg(test)] fn f() {{ {code} }}"));
+    let refused = ["policy/src/rules.rs:1: [editions]"];
+
+    for comparison in [
+        "edition >= Edition::Four",
+        "edition == tally_domain::Edition::One",
+        "Edition::Six < edition",
+        "reported != Some(Edition::One.number())",
+        "match edition { Edition::One => 1, _ => 2 }",
+        "matches!(edition, Edition::One | Edition::Two)",
+    ] {
+        assert_eq!(in_product(comparison), refused, "{comparison}");
+        assert_eq!(in_test(comparison), refused, "{comparison}");
+    }
+    for selection in ["let first = Edition::Four;", "decode(Edition::Two)", "bundle.edition().number() >= 4"] {
+        assert_eq!(in_product(selection), refused, "{selection}");
+        assert!(in_test(selection).is_empty(), "{selection}");
+    }
+    for allowed in ["edition.has(EditionRule::Tron)", "edition < Edition::NEWEST", "match it { _ => Edition::One }"] {
+        assert!(in_product(allowed).is_empty(), "{allowed}");
+    }
+}
+
+#[test]
+fn the_users_pages_have_a_budget_of_words_and_the_reference_has_none() {
+    let fixture = Fixture::new(&[("policy", "")]);
+    for page in ["docs/operate/a.md", "docs/reference/a.md", "docs/internals/a.md", "docs/adr/a.md"] {
+        fixture.file(page, &"word ".repeat(xtask::tidy::WORDS_MAX));
+    }
+    assert!(fixture.locations().is_empty());
+
+    fixture.file("docs/new-folder/b.md", "word");
+    assert_eq!(fixture.locations(), ["docs/SUMMARY.md:1: [words]"]);
+}
