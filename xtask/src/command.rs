@@ -29,8 +29,14 @@ pub(crate) fn execute(root: &Path, command: &mut Command) -> anyhow::Result<()> 
 
 /// Runs git in `root`, and returns its output.
 pub(crate) fn git(root: &Path, arguments: &[&str]) -> anyhow::Result<String> {
-    let output = Command::new("git").args(arguments).current_dir(root).output().context("cannot start git")?;
-    ensure!(output.status.success(), "git {}: {}", arguments.join(" "), String::from_utf8_lossy(&output.stderr));
+    output(root, Command::new("git").args(arguments))
+}
+
+/// Runs a command in `root`, and returns its output.
+pub(crate) fn output(root: &Path, command: &mut Command) -> anyhow::Result<String> {
+    let line = command_line(command);
+    let output = command.current_dir(root).output().with_context(|| format!("cannot start: {line}"))?;
+    ensure!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 

@@ -12,7 +12,7 @@ use crate::compile_fail::{self, ErrorMode};
 use crate::stages::Stages;
 use crate::tiers::{ExtraBuild, Tier, Tiers};
 use crate::tools::Tool;
-use crate::{build, cache, codegen, manual, released, tidy};
+use crate::{build, cache, codegen, declared_path, manual, released, tidy};
 
 /// The module whose tests each install one set of Python, npm or Go packages. They run before a tier's tests, so that
 /// none of those waits for a download.
@@ -32,7 +32,7 @@ pub fn fast(root: &Path) -> anyhow::Result<()> {
     let tiers = Tiers::read(root)?;
     let mut stages = Stages::default();
     if check_sources(root, &mut stages) {
-        run_tiers(root, &mut stages, &[&tiers.fast], &tiers.fast_filter());
+        run_fast_tier(root, &mut stages, &tiers);
     }
     let result = stages.finish(root, "fast");
     println!("\nThese groups did not run. `make test GROUP=name` runs one, and `make test-full` runs all.");
@@ -46,17 +46,19 @@ pub fn group(root: &Path, name: &str) -> anyhow::Result<()> {
     let group = tiers.group(name)?;
     let mut stages = Stages::default();
     if stages.run("build", || build::run(root, build::TESTS)) {
-        run_tiers(root, &mut stages, &[group], &tiers.filter(group));
+        run_tiers(root, &mut stages, &[group], &tiers.filter(group), Programs::All);
     }
     stages.finish(root, name)
 }
 
-/// Runs the gate and all groups. Their tests share one run of nextest, which keeps the processors busy.
+/// Runs the gate and all groups. The groups' tests share one run of nextest, which keeps the processors busy.
 pub fn full(root: &Path) -> anyhow::Result<()> {
     let tiers = Tiers::read(root)?;
     let mut stages = Stages::default();
     if check_sources(root, &mut stages) {
-        run_tiers(root, &mut stages, &Vec::from_iter(tiers.all()), "all()");
+        run_fast_tier(root, &mut stages, &tiers);
+        let filter = format!("all() - ({})", tiers.fast_filter());
+        run_tiers(root, &mut stages, &Vec::from_iter(tiers.groups.values()), &filter, Programs::All);
     }
     stages.finish(root, "full")
 }
@@ -88,11 +90,23 @@ fn check_sources(root: &Path, stages: &mut Stages) -> bool {
     is_built
 }
 
+/// The programs that tests find on their `PATH`.
+#[derive(Clone, Copy)]
+enum Programs<'a> {
+    DeclaredBy(&'a Tier),
+    All,
+}
+
+fn run_fast_tier(root: &Path, stages: &mut Stages, tiers: &Tiers) {
+    run_tiers(root, stages, &[&tiers.fast], &tiers.fast_filter(), Programs::DeclaredBy(&tiers.fast));
+}
+
 /// Installs and builds what these tiers need, and then runs the tests that `filter` selects.
-fn run_tiers(root: &Path, stages: &mut Stages, tiers: &[&Tier], filter: &str) {
+fn run_tiers(root: &Path, stages: &mut Stages, tiers: &[&Tier], filter: &str, programs: Programs<'_>) {
     stages.run("update the build cache", || cache::save(root));
     let system = BTreeSet::from_iter(tiers.iter().flat_map(|tier| &tier.system));
     stages.run("system packages", || execute(root, Command::new(root.join("xtask/scripts/setup")).args(system)));
+
     let builds = BTreeSet::from_iter(tiers.iter().flat_map(|tier| &tier.builds));
     for extra in &builds {
         match extra {
@@ -104,6 +118,7 @@ fn run_tiers(root: &Path, stages: &mut Stages, tiers: &[&Tier], filter: &str) {
             }
         };
     }
+
     let packages = Vec::from_iter(tiers.iter().flat_map(|tier| &tier.packages).map(String::as_str));
     if !packages.is_empty() {
         let installers = format!("test(/^{INSTALLERS}::({})$/)", packages.join("|"));
@@ -111,6 +126,7 @@ fn run_tiers(root: &Path, stages: &mut Stages, tiers: &[&Tier], filter: &str) {
             execute(root, build::nextest(root)?.args(["--test", "e2e", "--filterset", &installers]))
         });
     }
+
     stages.run_tests("tests", |stages| {
         let mut nextest = build::nextest(root)?;
         nextest.arg("--filterset").arg(format!("{filter} - test(/^{INSTALLERS}::/)"));
@@ -118,13 +134,24 @@ fn run_tiers(root: &Path, stages: &mut Stages, tiers: &[&Tier], filter: &str) {
         if !builds.contains(&ExtraBuild::LastRelease) {
             nextest.env(WITHOUT_RELEASE_VARIABLE, "1");
         }
+
+        let links;
+        let mut advice = "to repeat one: cargo xtask test NAME".to_owned();
+        if let Programs::DeclaredBy(tier) = programs {
+            links = declared_path::create(root, &tier.system)?;
+            // Everything is compiled, and cargo would not find a wrapper such as sccache.
+            nextest.env("PATH", links.path()).env("RUSTC_WRAPPER", "");
+            advice +=
+                ". If it then passes, it may use a program that the fast tier does not declare in tests/groups.toml";
+        }
+
         let report = root.join(REPORT);
         if report.exists() {
             fs::remove_file(&report)?;
         }
         let status = nextest.status().context("cannot start nextest")?;
         stages.add_test_times(&fs::read_to_string(report).context("nextest has written no report")?)?;
-        ensure!(status.success(), "the failures are listed above; to repeat one: cargo xtask test NAME");
+        ensure!(status.success(), "the failures are listed above; {advice}");
         Ok(())
     });
 }

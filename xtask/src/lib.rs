@@ -13,6 +13,7 @@ pub mod ci;
 pub mod codegen;
 mod command;
 pub mod compile_fail;
+pub mod declared_path;
 pub mod fuzz;
 pub mod gate;
 pub mod long;

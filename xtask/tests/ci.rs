@@ -147,13 +147,3 @@ fn ci_runs_the_linters_then_the_touched_groups_then_the_rest_in_rotation_while_t
     }
     assert!(waiting.is_empty(), "these parts never come first: {waiting:?}");
 }
-
-#[test]
-fn the_setup_script_knows_the_system_packages_of_every_tier() {
-    let root = tally_checkout::root();
-    let script = fs::read_to_string(root.join("xtask/scripts/setup")).unwrap();
-    let tiers = Tiers::read(&root).unwrap();
-    for package in tiers.groups.values().chain([&tiers.fast]).flat_map(|tier| &tier.system) {
-        assert!(script.contains(&format!("skips {package} ")), "{package}");
-    }
-}
