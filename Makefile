@@ -10,11 +10,13 @@ GROUP :=
 # The build cache (docs/internals/testing.md). `make test TALLY_CACHE=` runs without it.
 export TALLY_CACHE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/tigertally
 
-# The demo and the tests share one build. Cargo chooses the features of the tests if it is given the whole workspace and
-# any one test program, such as the small `codegen`.
-BUILD := xtask/scripts/with-test-compiler cargo build --locked --workspace --test codegen
+# Given the whole workspace and any one test program, such as the small `leftovers`, cargo chooses the features of the
+# tests. The demo, xtask and the tests can then share compiled dependencies.
+BUILD := cargo build --locked --workspace --test leftovers
 # `cargo xtask` does the same, but compiles its dependencies a second time, with other features.
-XTASK := $(BUILD) --bin xtask && $(TARGET_DIR)/debug/xtask
+XTASK := xtask/scripts/with-test-compiler $(BUILD) --bin xtask && $(TARGET_DIR)/debug/xtask
+# Prints what the README says about the time and disk space of this target.
+ANNOUNCE = grep -o '`make $@` takes .*' README.md
 
 help: ## List these targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -23,9 +25,9 @@ setup: ## Install the system packages of all tests and long runs (apt-get; sudo 
 	@xtask/scripts/setup all
 	@xtask/scripts/cache restore
 
-# Only what building the tests needs. Each tier installs the rest.
+# What the gate needs, so that nothing is found missing after a long build. Each group installs the rest.
 prepare:
-	@xtask/scripts/setup g++
+	@xtask/scripts/setup gate
 	@xtask/scripts/cache restore
 
 build: ## Build tallyd, hsmd, tally-helper, tally, tally-collect, tally-recover and the PKCS#11 module, optimised
@@ -43,7 +45,8 @@ manual: ## Build the manual as a website with search, in target/manual/book
 demo: demo-stop ## Build and run the demo; its cluster keeps running so that you can explore the console
 	@xtask/scripts/setup
 	@xtask/scripts/cache restore
-	$(BUILD) --bin tallyd --bin hsmd --bin tally-helper --bin tally --bin tally-collect --bin tally-recover
+	@$(ANNOUNCE)
+	$(BUILD) --config .cargo/demo.toml --bin tallyd --bin hsmd --bin tally-helper --bin tally --bin tally-collect --bin tally-recover
 	$(TARGET_DIR)/debug/tally demo --keep $(DEMO_DIR)
 
 demo-stop: ## Stop the demo's cluster, and delete it
@@ -54,6 +57,7 @@ check: setup ## Quick check: format, tidy, and clippy and tests of the edited cr
 	$(XTASK) check $(CRATES)
 
 test: prepare ## Run the checks and the fast tests, or one group of slower tests with GROUP=name
+	@$(if $(GROUP),true,$(ANNOUNCE))
 	$(XTASK) $(if $(GROUP),group $(GROUP),gate)
 
 test-full: prepare ## Run the checks, the fast tests and all groups

@@ -1,4 +1,4 @@
-//! The one build that the demo, the gate and the groups share.
+//! The one build that the gate and the groups share.
 //!
 //! Clippy is the compiler of the workspace's own crates. `cargo clippy` would produce no programs, and would process
 //! every dependency a second time.
