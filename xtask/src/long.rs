@@ -78,6 +78,7 @@ pub(crate) const PARTS: &[Part] = &[
     Part { name: "restrictive", minutes: 16, run: restrictive },
     Part { name: "reproducible", minutes: 150, run: reproducible },
     Part { name: "speed", minutes: 150, run: speed::run },
+    Part { name: "bare", minutes: 75, run: bare },
 ];
 
 /// Runs the long run or the part with this name, or all of them.
@@ -204,6 +205,10 @@ fn fuzz_part(root: &Path, index: usize) -> anyhow::Result<()> {
 
 fn reproducible(root: &Path) -> anyhow::Result<()> {
     run_step(root, "two builds", Command::new("python3").arg(root.join("deploy/reproduce.py")))
+}
+
+fn bare(root: &Path) -> anyhow::Result<()> {
+    execute(root, &mut Command::new(root.join("xtask/scripts/bare")))
 }
 
 fn mutants(root: &Path) -> anyhow::Result<()> {
