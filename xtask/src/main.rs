@@ -77,8 +77,11 @@ enum Command {
     Advisories,
     /// Build the last release's programs from the Git history for compatibility tests, unless they are already built
     Released,
-    /// Record the current commit as the last release, which later commits are checked against for compatibility
-    Record,
+    /// Record a commit as the last release, for the compatibility tests of later commits, and start the next version
+    Record {
+        /// The release's commit or tag
+        commit: String,
+    },
     /// Run the tests that are too slow for every change, such as fault injection and fuzzing; all of them by default
     Long {
         /// A long run or a part of one, such as `storm` or `import/cards`
@@ -131,7 +134,7 @@ fn run(command: &Command) -> anyhow::Result<()> {
             println!("{}", released::programs(&root)?.display());
             Ok(())
         }
-        Command::Record => record::run(&root),
+        Command::Record { commit } => record::run(&root, commit),
         Command::Long { name } => long::run(&root, name.as_deref()),
         Command::Fuzz { target, minutes } => {
             let targets = target.clone().map_or_else(|| fuzz::target_names(&root), |target| Ok(vec![target]))?;

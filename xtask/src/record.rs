@@ -1,116 +1,75 @@
-//! Records the commit that is checked out as a release: writes `tests/compat/<version>/`, with which the tests of every
-//! later commit compare. The procedure is in `docs/reference/compatibility.md`.
+//! Records a commit as a release: writes `tests/compat/<version>/`, with which the tests of every later commit compare,
+//! and starts the next version. The procedure is in `docs/reference/compatibility.md`.
+//!
+//! The release's own code writes all recorded data. The checkout only has the tests that drive its programs. Every step
+//! can be repeated until the result is committed.
 
-use std::fs;
+mod folder;
+mod next_version;
+mod release;
+
 use std::path::Path;
+use std::process::Command;
 
-use anyhow::{Context as _, ensure};
+use crate::build;
+use crate::command::{execute, run_step};
+use crate::manual::reference;
+use crate::released::{self, Sources};
+use release::Release;
 
-use crate::command::{git, run_step};
-use crate::{build, released};
+/// Makes a test write the newest release's files before it checks them.
+const RECORD_VARIABLE: &str = "TALLY_RECORD";
 
-/// Files that are copied from the release: the path in the repository, and the path in the release's folder.
-const COPIED_FILES: [(&str, &str); 10] = [
-    ("proto/src/generated/tally.bin", "tally.bin"),
-    ("node/store-replica/src/tables.sql", "tables.sql"),
-    ("tests/e2e/harness/policy.cedar", "policy/policy.cedar"),
-    ("tests/e2e/harness/assets.toml", "policy/assets.toml"),
-    ("tools/agent/openapi.json", "agent-openapi.json"),
-    ("clients/scenarios.json", "sdk/scenarios.json"),
-    ("clients/python/tests/driver.py", "sdk/python/driver.py"),
-    ("clients/typescript/test/driver.mjs", "sdk/typescript/driver.mjs"),
-    ("clients/go/ethereum/internal/driver/main.go", "sdk/go/main.go"),
-    ("clients/go/ethereum/internal/driver/calls.go", "sdk/go/calls.go"),
+/// Tests that record what their own crate defines, and therefore run in the release's sources: the arguments of
+/// `cargo test`, and the files that they write.
+const TESTS_OF_THE_RELEASE: [(&[&str], &[&str]); 2] = [
+    (&["--test", "released", "released_data_still_decodes"], &["examples"]),
+    (&["--bin", "tally", "--bin", "tallyd", "of_every_release"], &["tally.arguments", "tallyd.arguments", "reasons"]),
 ];
 
-/// Files that no program can write. They are copied from the previous release's folder, and then extended by hand.
-const HAND_EDITED_FILES: [&str; 2] = ["node.toml", "policy/limits.toml"];
-
-/// The arguments of `cargo test` for the tests that write the newest release's files when `TALLY_RECORD` is set.
-const RECORDING_TEST_ARGS: [&[&str]; 5] = [
-    &["--test", "released"],
-    &["--bins", "--lib", "of_every_release"],
-    &["--test", "e2e", "releases_folder::todays_nodes_open_the_folder_of_the_newest_release"],
-    &["--test", "e2e", "recorded_stores::todays_nodes_continue"],
-    &["--test", "e2e", "recorded_clients::payments::"],
+/// Cluster tests that record with the release's programs, and then continue with the current ones.
+const CLUSTER_TESTS: [&str; 3] = [
+    "releases_folder::todays_nodes_open_the_folder_of_the_newest_release",
+    "recorded_stores::todays_nodes_continue",
+    "recorded_clients::payments::",
 ];
 
-/// Records the commit that is checked out, under the version of the workspace.
-pub fn run(root: &Path) -> anyhow::Result<()> {
-    let changes = git(root, &["status", "--porcelain"])?;
-    ensure!(changes.is_empty(), "a release is a commit; commit or remove these changes first:\n{changes}");
-    let version = env!("CARGO_PKG_VERSION");
-    add_folder(root, version, &git(root, &["rev-parse", "HEAD"])?)?;
+/// Records the commit that `revision` names, under the version that it has.
+pub fn run(root: &Path, revision: &str) -> anyhow::Result<()> {
+    let release = Release::find(root, revision)?;
+    execute(root, Command::new(root.join("xtask/scripts/setup")).arg("all"))?;
+
+    let sources = Sources::check_out(root, &release.commit)?;
+    folder::add(root, sources.path(), &release)?;
     released::programs(root)?;
-    build::run(root, build::TESTS)?;
-    for arguments in RECORDING_TEST_ARGS {
-        run_step(root, "record", build::cargo(root, "test").args(arguments).env("TALLY_RECORD", "1"))?;
-    }
-    println!(
-        "tests/compat/{version} is written; continue with \"Making a release\" in docs/reference/compatibility.md"
-    );
+    record_interfaces(root, &sources, &release)?;
+
+    // A new version recompiles every crate, so it is set before the first build.
+    next_version::start(root, sources.path(), &release)?;
+    execute(root, Command::new("cargo").args(["update", "--workspace", "--quiet"]))?;
+    reference::write(root, &reference::build_programs(root)?)?;
+
+    let mut nextest = build::nextest(root)?;
+    nextest.args(["--profile", "long", "--test", "e2e"]).args(CLUSTER_TESTS);
+    run_step(root, "record the clusters", nextest.env(RECORD_VARIABLE, "1"))?;
+
+    println!("{} is written; continue with \"Making a release\" in docs/reference/compatibility.md", release.folder());
     Ok(())
 }
 
-/// Creates the release's folder with the files that are copied, and makes it the newest release.
-fn add_folder(root: &Path, version: &str, commit: &str) -> anyhow::Result<()> {
-    let released = root.join("tests/compat");
-    let list = root.join("tests/compat/versions");
-    let versions = fs::read_to_string(&list).with_context(|| format!("cannot read {}", list.display()))?;
-    ensure!(
-        versions.lines().all(|recorded| recorded != version),
-        "{version} is recorded already, and the files of a release never change; raise the version in Cargo.toml"
-    );
-    let previous = released.join(versions.lines().next_back().context("tests/compat/versions is empty")?);
-    let folder = released.join(version);
-    let copied = COPIED_FILES.map(|(from, to)| (root.join(from), to));
-    for (from, to) in copied.into_iter().chain(HAND_EDITED_FILES.map(|name| (previous.join(name), name))) {
-        let to = folder.join(to);
-        let parent = to.parent().unwrap_or(&folder);
-        fs::create_dir_all(parent).with_context(|| format!("cannot create {}", parent.display()))?;
-        fs::copy(&from, to).with_context(|| format!("cannot copy {}", from.display()))?;
+fn record_interfaces(root: &Path, sources: &Sources, release: &Release) -> anyhow::Result<()> {
+    folder::list_as_newest(sources.path(), release)?;
+
+    for (arguments, files) in TESTS_OF_THE_RELEASE {
+        let mut tests = sources.cargo("test");
+        run_step(sources.path(), "record the interfaces", tests.args(arguments).env(RECORD_VARIABLE, "1"))?;
+        for file in files {
+            let file = format!("{}/{file}", release.folder());
+            folder::copy(&sources.path().join(&file), &root.join(&file))?;
+        }
     }
-    fs::write(list, format!("{}\n{version}\n", versions.trim_end())).context("cannot write tests/compat/versions")?;
-    fs::write(released.join("commit"), commit).context("cannot write tests/compat/commit")
+    Ok(())
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use std::collections::BTreeSet;
-
-    /// The tests of compatibility loop over the list, so they would skip a release that it lacks.
-    #[test]
-    fn the_list_names_every_recorded_folder_and_the_copied_files_exist() {
-        let root = tally_checkout::root();
-        let names = fs::read_dir(root.join("tests/compat")).unwrap().map(|entry| entry.unwrap().file_name());
-        let names = names.map(|name| name.into_string().unwrap());
-        let folders: BTreeSet<_> = names.filter(|name| name.starts_with(|c: char| c.is_ascii_digit())).collect();
-        let versions = fs::read_to_string(root.join("tests/compat/versions")).unwrap();
-        assert_eq!(folders, versions.lines().map(str::to_owned).collect());
-        assert!(folders.contains("0.1.0"));
-        COPIED_FILES.iter().for_each(|(from, _)| assert!(root.join(from).is_file(), "{from}"));
-    }
-
-    #[test]
-    fn a_release_is_added_after_the_previous_one_and_only_once() {
-        let dir = tempfile::tempdir().unwrap();
-        let root = dir.path();
-        let edited = HAND_EDITED_FILES.map(|name| format!("tests/compat/1.0.0/{name}"));
-        for file in COPIED_FILES.iter().map(|(from, _)| *from).chain(edited.iter().map(String::as_str)) {
-            fs::create_dir_all(root.join(file).parent().unwrap()).unwrap();
-            fs::write(root.join(file), file).unwrap();
-        }
-        fs::write(root.join("tests/compat/versions"), "1.0.0\n").unwrap();
-        let read = |name: &str| fs::read_to_string(root.join("tests/compat").join(name)).unwrap();
-
-        add_folder(root, "1.1.0", "first\n").unwrap();
-        let again = add_folder(root, "1.1.0", "second\n").unwrap_err();
-        assert!(again.to_string().contains("recorded already"), "{again}");
-        assert_eq!([read("versions"), read("commit")], ["1.0.0\n1.1.0\n", "first\n"]);
-        assert_eq!(
-            [read("1.1.0/node.toml"), read("1.1.0/tally.bin")],
-            ["tests/compat/1.0.0/node.toml", COPIED_FILES[0].0]
-        );
-    }
-}
+mod tests;

@@ -14,10 +14,10 @@ use crate::cache;
 use crate::command::{run_step, target_dir};
 
 /// The commit of the last release, below the root of the workspace. Tests read it too.
-const COMMIT_FILE: &str = "tests/compat/commit";
+pub(crate) const COMMIT_FILE: &str = "tests/compat/commit";
 
-/// The programs of the last release. Releases after 0.3.0 also have `tally-helper`.
-const PROGRAMS: [&str; 5] = ["tallyd", "hsmd", "tally", "tally-collect", "tally-recover"];
+/// The programs of the last release.
+const PROGRAMS: [&str; 6] = ["tallyd", "hsmd", "tally-helper", "tally", "tally-collect", "tally-recover"];
 
 /// The last release's commit.
 pub fn commit(root: &Path) -> anyhow::Result<String> {
@@ -61,25 +61,49 @@ fn copy_programs(from: &Path, to: &Path) -> anyhow::Result<()> {
 }
 
 fn build_programs(root: &Path, commit: &str, programs_dir: &Path) -> anyhow::Result<()> {
-    let target = target_dir(root);
-    fs::create_dir_all(programs_dir).with_context(|| format!("cannot create {}", programs_dir.display()))?;
-    let tree = programs_dir.join("tree");
-    check_out(root, commit, &tree)?;
-    copy_profiles(root, &tree)?;
-    let debug_dir = target.join("debug");
-    // The current programs have the same names. They are moved aside, and moved back whether or not the build succeeds.
-    let stash_dir = programs_dir.join("today");
-    fs::create_dir_all(&stash_dir)?;
-    move_programs(&debug_dir, &stash_dir)?;
-    let built = build(&tree, &target);
-    let moved = built.and_then(|()| move_programs(&debug_dir, programs_dir));
-    move_programs(&stash_dir, &debug_dir)?;
-    moved?;
-    for directory in [tree, stash_dir] {
-        fs::remove_dir_all(&directory).with_context(|| format!("cannot remove {}", directory.display()))?;
+    let sources = Sources::check_out(root, commit)?;
+    let mut cargo = sources.cargo("build");
+    // With any one test program, cargo selects the same features as for the tests, and finds every dependency compiled.
+    cargo.args(["--test", "leftovers"]).args(PROGRAMS.into_iter().flat_map(|program| ["--bin", program]));
+    run_step(sources.path(), "programs of the release", &mut cargo)?;
+    copy_programs(&sources.path().join("target/debug"), programs_dir)
+}
+
+/// The files of a release, in a folder of cargo's target directory.
+pub(crate) struct Sources {
+    folder: PathBuf,
+    build_dir: PathBuf,
+}
+
+impl Sources {
+    pub(crate) fn check_out(root: &Path, commit: &str) -> anyhow::Result<Self> {
+        let build_dir = target_dir(root);
+        let folder = build_dir.join("released").join(commit).join("tree");
+
+        // Two commits with one version share their compiled crates, so the files must be new after each change of commit.
+        let last_commit = build_dir.join("released/last-commit");
+        if !folder.exists() || !fs::read_to_string(&last_commit).is_ok_and(|last| last == commit) {
+            check_out(root, commit, &folder)?;
+            fs::write(&last_commit, commit).with_context(|| format!("cannot write {}", last_commit.display()))?;
+        }
+
+        copy_profiles(root, &folder)?;
+        Ok(Self { folder, build_dir })
     }
-    ensure!(has_programs(programs_dir), "cargo left no programs in {}", debug_dir.display());
-    Ok(())
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.folder
+    }
+
+    /// A subcommand of cargo that shares the checkout's compiled dependencies. It puts programs into the release's
+    /// folder, because the current ones have the same names.
+    pub(crate) fn cargo(&self, subcommand: &str) -> Command {
+        let mut cargo = Command::new("cargo");
+        cargo.args([subcommand, "--locked", "--workspace", "--target-dir"]).arg(self.path().join("target"));
+        cargo.env("CARGO_BUILD_BUILD_DIR", &self.build_dir).env("CARGO_INCREMENTAL", "0");
+        isolate_build(&mut cargo);
+        cargo
+    }
 }
 
 /// Makes optimised builds of the release and of the current code, and returns their two directories.
@@ -104,7 +128,7 @@ pub fn build_optimised(root: &Path) -> anyhow::Result<(PathBuf, PathBuf)> {
         fs::create_dir_all(&programs_dir).with_context(|| format!("cannot create {}", programs_dir.display()))?;
         move_programs(&target.join("release"), &programs_dir)?;
     }
-    run_step(root, "optimised current programs", cargo().args(["-p", "tally-helper"]))?;
+    run_step(root, "optimised current programs", &mut cargo())?;
     Ok((programs_dir, target.join("release")))
 }
 
@@ -125,7 +149,7 @@ fn check_out(root: &Path, commit: &str, tree: &Path) -> anyhow::Result<()> {
     let archive = tree.with_extension("tar");
     let mut pack = Command::new("git");
     run_step(root, "files of the release", pack.args(["archive", "--output"]).arg(&archive).arg(commit))?;
-    run_step(root, "unpack them", Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(tree))?;
+    run_step(root, "unpack them", Command::new("tar").args(["--touch", "-xf"]).arg(&archive).arg("-C").arg(tree))?;
     fs::remove_file(&archive).with_context(|| format!("cannot remove {}", archive.display()))
 }
 
@@ -143,18 +167,6 @@ fn copy_profiles(root: &Path, tree: &Path) -> anyhow::Result<()> {
         .context("a Cargo.toml has no [profile.dev]")?;
     fs::write(&manifest, [rest, FIRST_PROFILE_HEADER, profiles].concat())
         .with_context(|| format!("cannot write {}", manifest.display()))
-}
-
-fn build(tree: &Path, target: &Path) -> anyhow::Result<()> {
-    let mut cargo = Command::new("cargo");
-    // With `--workspace --examples`, cargo selects the same features as for the tests, and finds every dependency
-    // compiled.
-    cargo.args(["build", "--locked", "--workspace", "--examples"]).arg("--target-dir").arg(target);
-    for program in PROGRAMS {
-        cargo.args(["--bin", program]);
-    }
-    cargo.env("CARGO_INCREMENTAL", "0");
-    run_step(tree, "programs of the release", isolate_build(&mut cargo))
 }
 
 /// Keeps the release's build output apart from the current code's. Cargo names a crate's files by its path and profile,

@@ -74,7 +74,7 @@ fn stale_pages(root: &Path, programs: &Path) -> anyhow::Result<Vec<(String, Stri
         ("grpc", Ok(grpc::render(&codegen::compile(root)?.descriptor_pool()))),
         ("configuration", configuration::render(&config)),
         ("errors", errors::render(&source("libs/domain/src/request/reason.rs")?, &source("clients/reasons.json")?)),
-        ("metrics", metrics::render(&source("apps/node/src/telemetry/metrics/names.rs")?, &metrics_page)),
+        ("metrics", metrics::render(&source(metrics::SOURCE)?, &metrics_page)),
         ("events", events::render(&source("docs/events.schema.json")?)),
     ];
     let mut stale = Vec::new();

@@ -142,11 +142,6 @@ mod tests {
     fn metrics_of_every_release_are_there_with_their_labels() {
         let versions = include_str!("../../../../../tests/compat/versions");
         let path = |version: &str| tally_checkout::path(format!("tests/compat/{version}/metrics"));
-        if std::env::var_os("TALLY_RECORD").is_some() {
-            let line = |m: &Metric| format!("{} {:?} {}\n", m.name, m.kind, m.labels.join(" "));
-            let newest = path(versions.lines().next_back().unwrap());
-            std::fs::write(newest, TABLE.iter().map(line).collect::<String>()).unwrap();
-        }
         for version in versions.lines() {
             let released = std::fs::read_to_string(path(version)).unwrap();
             assert!(released.lines().count() > 30, "{version}");
