@@ -1,6 +1,7 @@
 //! The files of a release's `tally send` and `tally reconcile`, with the chain that they have worked on.
 
 mod chain;
+mod exchange;
 mod reconciler;
 mod sender;
 
@@ -29,18 +30,19 @@ pub fn prepare(cluster: &Cluster) {
 pub async fn record(site: &Site) -> Facts {
     let anvil = chain::start(site).await;
     let sender = sender::record(site, &anvil).await;
-    let report = reconciler::record(site).await;
+    let report = reconciler::record(site);
     chain::save(site, &anvil).await;
     Facts { sender, report }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn open_payments_of_a_release_land_once_and_its_reconciler_continues() {
+    // An installation of anvil must not use up the validity of the recorded intents.
+    crate::harness::stock::anvil();
     if std::env::var_os("TALLY_RECORD").is_some() {
         super::record().await;
     }
-    // An installation of anvil must not use up the validity of the recorded intents.
-    crate::harness::stock::anvil();
+
     let _alone = RECORDING.lock();
     for version in versions() {
         let (cluster, facts) = unpack(version);

@@ -3,12 +3,13 @@
 use crate::harness::admins::{self, TestBundle};
 use crate::harness::cluster::{Cluster, KillOnDrop};
 use crate::harness::wait::wait_blocking;
-use crate::harness::{programs, released, stock};
+use crate::harness::{certs, programs, released, stock};
 use crate::signing::export_logs;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::Write as _;
+use std::os::unix::process::ExitStatusExt as _;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use tally_audit::event::{Event, EventBody};
@@ -19,6 +20,16 @@ pub struct Site {
     program: fn(&str) -> PathBuf,
     /// The environment variables that set the clock of every program.
     clock: Vec<(&'static str, String)>,
+}
+
+/// The environment variables for a clock that runs on from `time_ms`.
+pub fn clock_from(time_ms: u64) -> Vec<(&'static str, String)> {
+    let offset_s = (time_ms.cast_signed() - admins::now().0.cast_signed()) / 1_000 + 1;
+    vec![
+        ("LD_PRELOAD", programs::libfaketime().display().to_string()),
+        ("FAKETIME", format!("{offset_s:+}")),
+        ("FAKETIME_DONT_FAKE_MONOTONIC", "1".into()),
+    ]
 }
 
 impl Site {
@@ -36,13 +47,7 @@ impl Site {
     ///
     /// The test's own clock is unchanged, so it must leave the signing of intents to the programs.
     pub fn updated_at(cluster: Cluster, time_ms: u64) -> Self {
-        let offset_s = (time_ms.cast_signed() - admins::now().0.cast_signed()) / 1_000 + 1;
-        let clock = vec![
-            ("LD_PRELOAD", programs::libfaketime().display().to_string()),
-            ("FAKETIME", format!("{offset_s:+}")),
-            ("FAKETIME_DONT_FAKE_MONOTONIC", "1".into()),
-        ];
-        Self { clock, ..Self::updated(cluster) }
+        Self { clock: clock_from(time_ms), ..Self::updated(cluster) }
     }
 
     pub async fn start(&mut self) {
@@ -81,6 +86,13 @@ impl Site {
         serde_json::from_slice(&done.stdout).unwrap()
     }
 
+    /// Runs a line until its program kills itself at a failpoint.
+    #[track_caller]
+    pub fn crash_at(&self, failpoint: &str, line: &str) {
+        let killed = self.command(line).env("TALLY_FAILPOINT", failpoint).output().unwrap();
+        assert_eq!(killed.status.signal(), Some(libc::SIGKILL), "{line}: {}", stock::output_text(&killed));
+    }
+
     /// Starts a server, and returns it with the address that it announces.
     pub fn serve(&self, line: &str) -> (KillOnDrop, String) {
         let log = File::create(self.cluster.file("server.log")).unwrap();
@@ -99,6 +111,15 @@ impl Site {
 
     pub fn write(&self, name: &str, text: &str) {
         fs::write(self.cluster.file(name), text).unwrap();
+    }
+
+    pub fn write_secret(&self, name: &str, text: &str) {
+        certs::write_secret(&self.cluster.file(name), text.as_bytes());
+    }
+
+    /// Writes the file of an Ed25519 private key.
+    pub fn write_key(&self, name: &str, seed: [u8; 32]) {
+        self.write_secret(name, &format!("ed25519:{}\n", hex::encode(seed)));
     }
 
     /// What `select` returns for the entries of all audit logs.

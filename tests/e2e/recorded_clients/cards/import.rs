@@ -16,7 +16,10 @@ const IMPORT: &str =
 /// A few more than the rows of one message.
 const CARDS: usize = 260;
 
-pub async fn record(site: &mut Site) {
+const RUNS_FILE: &str = "out.csv.runs";
+
+/// Returns the list of runs.
+pub async fn record(site: &mut Site) -> String {
     // In this domain, a card that is sent twice gets two tokens.
     site.run(0, "tally domain create imported --home node-1 --mode hybrid --reuse random");
     let rows: String = (1..=CARDS).map(|n| format!("{},{EXPIRY},top\n", nth_card(n as u64))).collect();
@@ -31,6 +34,7 @@ pub async fn record(site: &mut Site) {
     drop(paused);
     site.cluster.launch(0, &[]);
     site.cluster.wait_serving(0).await;
+    site.read(RUNS_FILE)
 }
 
 /// Lets the paused node write one batch after the other, until it has stored cards. It then stays paused.
@@ -46,7 +50,7 @@ async fn store_one_message(cluster: &Cluster, mut before: FailpointGuard) -> Fai
     before
 }
 
-pub async fn check(site: &Site) {
+pub async fn check(site: &Site, recorded_runs: Option<&str>) {
     let recorded = site.read("out.csv");
     let done = tokens(&recorded).len();
     assert!((1..CARDS).contains(&done), "the recorded import must be half done");
@@ -56,6 +60,11 @@ pub async fn check(site: &Site) {
     assert_eq!(recorded.lines().next().unwrap().strip_prefix("import,"), resumed["import"].as_str());
     assert_eq!(resumed["created"], CARDS - done);
     assert_eq!(logged_rows(site).await, CARDS);
+    if let Some(runs) = recorded_runs {
+        let new_run = format!("{},{}\n", resumed["lines_before"], resumed["request_id"].as_str().unwrap());
+        assert_eq!(site.read(RUNS_FILE), format!("{runs}{new_run}"));
+    }
+
     let output = site.read("out.csv");
     assert!(output.starts_with(&recorded));
     let tokens = tokens(&output);

@@ -11,6 +11,9 @@ pub const EXPIRY: &str = "2090-04";
 const HOLDER: &str = "Zoë Quillfeather";
 const TRANSACTION_ID: &str = "MCC1";
 
+/// A card with a Transaction Link ID has record layout 2. The imported and the collected cards have layout 1.
+pub const LINK_ID: &str = "Tl1d_of-TheFirstCharge";
+
 /// The name and the mode of each domain.
 const DOMAINS: [(&str, &str); 2] = [(DOMAIN, "hybrid"), ("safe-cards", "strict")];
 
@@ -24,7 +27,7 @@ pub fn record(site: &Site) -> Tokens {
         let card = json!({ "number": CANARY, "expiry": EXPIRY, "holder": HOLDER });
         let created = site.run_with_input(0, &format!("tally token create {options}"), &card.to_string());
         let token = created["token"].as_str().unwrap();
-        let change = json!({ "transaction_id": TRANSACTION_ID });
+        let change = json!({ "transaction_id": TRANSACTION_ID, "transaction_link_id": LINK_ID });
         site.run_with_input(0, &format!("tally token update {token} {options}"), &change.to_string());
         (domain.to_owned(), token.to_owned())
     };
@@ -32,13 +35,14 @@ pub fn record(site: &Site) -> Tokens {
 }
 
 /// Each card has its details, is found by its number, and can be updated from its recorded revision.
-pub fn check(site: &Site, tokens: &Tokens) {
+pub fn check(site: &Site, tokens: &Tokens, link_id: Option<&str>) {
     for (domain, _) in DOMAINS {
         let token = &tokens[domain];
         let assert_whole = |expiry: &str| {
             let card = site.run(0, &format!("tally token reveal {token} --domain {domain} --purpose refund --full"));
             let fields = ["value", "card_expiry", "holder", "transaction_id"].map(|name| card[name].as_str());
             assert_eq!(fields, [CANARY, expiry, HOLDER, TRANSACTION_ID].map(Some), "{card}");
+            assert_eq!(card["transaction_link_id"].as_str(), link_id, "{card}");
         };
         assert_whole(EXPIRY);
         let found = site.run_with_input(0, &format!("tally token search --domain {domain}"), CANARY);

@@ -1,7 +1,6 @@
 //! Saves and loads the chain. Its blocks keep their hashes, which the sender and the reconciler have stored.
 
 use crate::harness::anvil::Anvil;
-use crate::harness::certs::write_secret;
 use crate::recorded_clients::site::Site;
 use serde_json::json;
 
@@ -12,7 +11,7 @@ const STATE_FILE: &str = "chain.json.gz";
 
 pub async fn start(site: &Site) -> Anvil {
     let anvil = Anvil::start().await;
-    write_secret(&site.cluster.file("anvil.url"), anvil.url().as_bytes());
+    site.write_secret("anvil.url", &anvil.url());
     anvil
 }
 
@@ -21,7 +20,6 @@ pub async fn save(site: &Site, anvil: &Anvil) {
     let state = anvil.rpc("anvil_dumpState", json!([with_earlier_states])).await;
     let state = hex::decode(state.as_str().unwrap().trim_start_matches("0x")).unwrap();
     std::fs::write(site.cluster.file(STATE_FILE), state).unwrap();
-    std::fs::remove_file(site.cluster.file("anvil.url")).unwrap();
 }
 
 /// Starts the saved chain, with a clock that runs on from `time_ms`.

@@ -3,10 +3,9 @@
 use super::chain;
 use super::sender::{self, Transactions};
 use crate::harness::anvil::CHAIN;
-use crate::harness::requests::{pay, reason, sign};
+use crate::harness::requests::usdc;
 use crate::recorded_clients::site::Site;
 use serde_json::Value;
-use tally_domain::Reason;
 
 const RECONCILE: &str = "tally reconcile --config reconcile.toml";
 const NOTE: &str = "mistyped-amount";
@@ -15,7 +14,7 @@ const NOTE: &str = "mistyped-amount";
 const DENIALS: u64 = 2;
 
 /// Returns the last report.
-pub async fn record(site: &Site) -> Value {
+pub fn record(site: &Site) -> Value {
     let config = format!(
         r#"state = "reconcile.db"
 bundle = "first.bundle"
@@ -36,7 +35,9 @@ max_head_age = "1h"
     );
     site.write("reconcile.toml", &(config + chain::SETTINGS));
     for nonce in 0..DENIALS {
-        assert_eq!(reason(sign(&site.cluster.at(0), pay(nonce, 5_000)).await), Reason::PolicyDenied);
+        site.write("denied.hex", &hex::encode(usdc(1, nonce, 5_000_000_000)));
+        let denied = site.run(3, "tally sign hot --evm-tx denied.hex");
+        assert!(denied.to_string().contains("POLICY_DENIED"), "{denied}");
     }
     let report = site.run(1, RECONCILE);
     let finding = report["findings"][0]["id"].as_str().unwrap_or_else(|| panic!("{report}"));

@@ -7,7 +7,6 @@ use crate::recorded_clients::site::Site;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-use std::os::unix::process::ExitStatusExt as _;
 use tally_audit::event::EventBody;
 
 /// A payment that is final.
@@ -53,9 +52,7 @@ interval = "100ms"
     add(site, SIGNED);
     add(site, REQUESTED);
     // The sender requests both signatures together, and is killed when it has stored the first.
-    let mut sender = site.command("tally send run --until-idle --config send.toml");
-    let killed = sender.env("TALLY_FAILPOINT", "send-signed.after").output().unwrap();
-    assert_eq!(killed.status.signal(), Some(9), "{killed:?}");
+    site.crash_at("send-signed.after", "tally send run --until-idle --config send.toml");
     add(site, QUEUED);
 
     let requests = [PAID, SIGNED, REQUESTED].map(|id| (id.to_owned(), text(&status(site, id)["request_id"])));
@@ -120,7 +117,7 @@ async fn assert_paid(anvil: &Anvil, address: &str, count: u64) {
     assert_eq!(anvil.balance(VENDOR).await, count * UNITS);
 }
 
-async fn signed_requests(site: &Site) -> BTreeSet<String> {
+pub async fn signed_requests(site: &Site) -> BTreeSet<String> {
     site.logged_requests(|event| match event {
         EventBody::Released { request_id, .. } => Some(request_id),
         _ => None,
@@ -129,6 +126,6 @@ async fn signed_requests(site: &Site) -> BTreeSet<String> {
 }
 
 #[track_caller]
-fn text(value: &Value) -> String {
+pub fn text(value: &Value) -> String {
     value.as_str().unwrap().to_owned()
 }
