@@ -18,7 +18,6 @@ pub async fn record(cluster: &Cluster) {
         cluster.drop_log(0).await;
     }
     assert_eq!(client.request(intent.request_id()).await.unwrap().state, RequestState::Completed(None));
-    cluster.archive_log(0).await;
 }
 
 /// Decrypts the archive, and compares it with the release's export. Returns the number of its entries.
@@ -51,6 +50,11 @@ pub async fn tombstone_prevents_a_second_signature(cluster: &Cluster) {
     let signature = hex::encode(read(cluster, "archived.signature"));
     let verify = "tally audit proof archived.proof --bundle first.bundle --without-intent";
     cluster.run_text(0, &format!("{verify} --signature {signature}"));
+}
+
+/// The ID of the node's last recovery key that was a recipient. The node replaces an ID that it does not recognise.
+pub fn remembered_recipient(cluster: &Cluster) -> Vec<u8> {
+    read(cluster, "node-1/data/archive-recovery-key")
 }
 
 /// The node finishes the segment that the release has begun, and drops it.

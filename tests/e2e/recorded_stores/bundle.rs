@@ -1,21 +1,21 @@
 //! A bundle with every kind of file, and its scheduled renewal.
 
+use super::clock::Clock;
 use super::record::command;
-use super::{assert_prints, ceremony, read, write};
-use crate::harness::admins::{self, ALICE, BOB, DAY_MS, TestBundle, admin, now, wait_active};
+use super::released_bundles::{self, ADMINS};
+use super::{append, assert_prints, ceremony, console, expiry, limits, read};
+use crate::harness::admins::{self, TestBundle, admin, now, wait_active};
 use crate::harness::approvers::poll_request;
-use crate::harness::certs::write_secret;
 use crate::harness::cluster::Cluster;
 use crate::harness::states::{restart_ahead, wait_all_connected, wait_for_clock};
 use tally_client::Client;
 use tally_domain::UnixMillis;
 use tally_policy::SignedBundle;
 
-const ADMINS: &str = "--key alice.key --key bob.key";
-
 const RULES: &str = r#"
 @id("imports-and-trials")
-permit (principal in Group::"operators", action in [Action::"import_key", Action::"sign_trial"], resource);
+permit (principal in Group::"operators",
+        action in [Action::"import_key", Action::"import_hsm_key", Action::"sign_trial"], resource);
 
 @id("service-tokens")
 permit (principal in Group::"payouts", action == Action::"sign_jwt", resource)
@@ -42,11 +42,9 @@ response = { id = "/id" }
 "#;
 
 pub fn sign_first(cluster: &Cluster) {
-    write(cluster, "policy/policy.cedar", [read(cluster, "policy/policy.cedar"), RULES.into()].concat());
-    admins::sign_first(cluster, 30 * DAY_MS);
-    for (file, seed) in [("alice.key", ALICE), ("bob.key", BOB)] {
-        write_secret(&cluster.file(file), format!("ed25519:{}\n", hex::encode([seed; 32])).as_bytes());
-    }
+    append(cluster, "policy/policy.cedar", RULES);
+    limits::add_to_first_bundle(cluster);
+    released_bundles::sign_first(cluster, expiry::EXPIRED_MS);
 }
 
 /// Activates `2.bundle`, which adds the files that the first bundle lacks.
@@ -58,9 +56,10 @@ pub async fn record_every_file(cluster: &Cluster) {
     }
     let provider = admin(77).verifying_key();
     for (file, text) in [
+        ("assets.toml", limits::FINER_ASSET),
         ("bundle.toml", "max_validity = '90d'\n"),
         ("ceremonies.toml", &ceremony::bundle_entry(cluster)),
-        ("console.toml", "rp_id = 'tally.example'\n[urls]\nnode-1 = 'https://node-1.tally.example'\n"),
+        ("console.toml", &console::bundle_file()),
         ("networks.toml", "[[key]]\nname = 'cold'\nnetwork = 'eip155:1'\n"),
         ("routes.toml", ROUTES),
         ("routes/save.json", r#"{ "number": "{{card.number}}" }"#),
@@ -71,21 +70,21 @@ pub async fn record_every_file(cluster: &Cluster) {
     ] {
         files.entry(file.into()).or_default().extend(text.bytes());
     }
-    tally_cli_support::bundle::create(&cluster.file("draft"), &tally_policy_tools::renewal::files(files, 2).unwrap())
-        .unwrap();
-    let sign = "tally policy sign draft --previous first.bundle --transcript transcript --out 2.bundle";
-    command(cluster, &format!("{sign} {ADMINS}"));
-    let second = TestBundle::read(&cluster.file("2.bundle"));
+
+    let second = released_bundles::sign(cluster, &files, 2, 0, &format!("--transcript transcript {ADMINS}"));
     admins::propose(&cluster.at(0), &second).await.unwrap();
     for i in 0..3 {
         wait_active(cluster, i, &second).await;
     }
 }
 
-/// The renewal starts just after the nodes have stopped. No later test then has to run their clocks ahead of its own.
-pub async fn schedule_renewal_and_stop(cluster: &mut Cluster) {
+pub async fn schedule_renewal(cluster: &Cluster) {
     command(cluster, &format!("tally policy renew 3.bundle --start 1m {ADMINS}"));
     wait_for_state(cluster, 3, "scheduled").await;
+}
+
+/// The renewal starts just after the nodes have stopped. No later test then has to run their clocks ahead of its own.
+pub async fn stop_before_renewal(cluster: &mut Cluster) {
     (0..3).for_each(|i| cluster.stop(i));
     assert!(now() < renewal_start(cluster), "the nodes may have activated the renewal; record again");
     wait_for_clock(renewal_start(cluster)).await;
@@ -114,11 +113,14 @@ async fn wait_for_state(cluster: &Cluster, version: u64, wanted: &str) {
     }
 }
 
+/// A clock that continues where the recording has ended.
+pub fn end_of_recording(cluster: &Cluster) -> Clock {
+    Clock::starting_at(renewal_start(cluster))
+}
+
 /// Starts the nodes with their clocks at the renewal's start, because it may have expired by today.
 pub async fn scheduled_renewal_starts(cluster: &mut Cluster) {
-    let offset_ms = renewal_start(cluster).0.cast_signed() - now().0.cast_signed();
-    (0..3).for_each(|i| cluster.launch(i, &[("TALLY_TEST_CLOCK_OFFSET_MS", &offset_ms.to_string())]));
-    cluster.wait_all_serving().await;
+    end_of_recording(cluster).start_nodes(cluster, &[0, 1, 2]).await;
     wait_for_state(cluster, 3, "active").await;
 }
 

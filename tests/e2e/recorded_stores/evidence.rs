@@ -1,7 +1,7 @@
 //! What an auditor relies on: an accepted restore, cosigned checkpoints, time stamps, a proof and an export folder.
 
 use super::record::{command, save};
-use super::{bundle, read, saved, text, write};
+use super::{bundle, kept_share, read, saved, text, write};
 use crate::harness::cluster::Cluster;
 use crate::harness::log_witness::{LogWitness, TimestampAuthority};
 use crate::harness::requests::{pay, sign, usdc};
@@ -35,7 +35,7 @@ pub async fn record_restore(cluster: &mut Cluster) {
     for peer in ["node-1", "node-2"] {
         command(cluster, &format!("tallyd --config {peer}/node.toml --accept-restore node-3"));
     }
-    (0..3).for_each(|i| cluster.launch(i, &[]));
+    (0..3).for_each(|i| kept_share::launch(cluster, i));
     cluster.wait_all_serving().await;
     wait_accepted(cluster, RESTORED, &[0, 1]).await;
     wait_all_connected(cluster).await;

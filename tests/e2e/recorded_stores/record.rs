@@ -1,50 +1,78 @@
 //! Writes the newest release's `stores.tar.gz`. Every node and command here runs a program of that release. The log
-//! witness needs Go.
+//! witness needs Go, and the TPM is swtpm.
 
-use super::{RECORDING, archive, audit_state, bundle, ceremony, evidence, keys, write};
+use super::{
+    append, archive, audit_state, bundle, ceremony, console, draft, evidence, expiry, hsm_keys, kept_share, keys,
+    limits, quotes, readers, recording, write,
+};
 use crate::harness::cluster::Cluster;
 use crate::harness::custody::backup_dir;
 use crate::harness::log_witness::{LogWitness, TimestampAuthority};
 use crate::harness::states::wait_all_connected;
+use crate::harness::tpm::Tpm;
 use crate::harness::{released, sinks, stock};
 use serde_json::Value;
 use std::process::Command;
 
 pub async fn run() {
+    let recording = recording(released::newest());
+    let _alone = recording.lock();
     let witness = LogWitness::start("witness.test");
     let authority = TimestampAuthority::start().await;
-    let mut cluster = prepare().started().await;
+    let tpm = Tpm::start();
+
+    let mut cluster = prepare();
+    expiry::record_old_call(&mut cluster).await;
+    quotes::attach(&cluster, &tpm);
+    let mut cluster = cluster.started().await;
     wait_all_connected(&cluster).await;
 
     ceremony::record(&cluster).await;
     bundle::record_every_file(&cluster).await;
     keys::record(&cluster).await;
+    hsm_keys::record(&cluster).await;
     evidence::record_restore(&mut cluster).await;
     evidence::connect(&cluster, &witness, &authority).await;
     evidence::record_proof(&cluster);
+    limits::record(&cluster).await;
+    readers::record(&cluster).await;
+
+    expiry::record_before_drop(&cluster).await;
     archive::record(&cluster).await;
+    expiry::record_after_drop(&cluster).await;
+
     command(&cluster, "tally audit export --out logs");
+    cluster.archive_log(0).await;
     audit_state::record(&cluster);
-    bundle::schedule_renewal_and_stop(&mut cluster).await;
+    quotes::record_audit_and_detach(&cluster);
+
+    bundle::schedule_renewal(&cluster).await;
+    draft::record(&cluster);
+    kept_share::record(&cluster).await;
+    bundle::stop_before_renewal(&mut cluster).await;
 
     (0..3).for_each(|i| sinks::configure(&cluster, i, ""));
-    RECORDING.pack(&cluster, &["tallyd.log"]);
+    recording.pack(&cluster, &["tallyd.log", kept_share::FULL_DISK_FILE]);
 }
 
 fn prepare() -> Cluster {
     let cluster = released::prepare_unsigned();
-    RECORDING.fix_addresses(&cluster);
+    recording(released::newest()).fix_addresses(&cluster);
     for (i, node) in cluster.nodes.iter().enumerate() {
         std::fs::create_dir(cluster.file(&backup_dir(i))).unwrap();
         make_recovery_key(&cluster, &node.name, "");
         cluster.enable_backups(i);
         // Presignatures are never stored, and making them would take most of the test's time.
-        let config = node.dir.join("node.toml");
-        std::fs::write(&config, std::fs::read_to_string(&config).unwrap() + "[signing]\npresignatures = 0\n").unwrap();
+        append(&cluster, &format!("{}/node.toml", node.name), "[signing]\npresignatures = 0\n");
     }
+    console::enable(&cluster);
+
     make_recovery_key(&cluster, "archive", "--archive-only");
     cluster.enable_archive(0, Some("1s"));
     cluster.set_archive(0, "ignore_limit_windows", Some("true"));
+    cluster.set_archive(0, "recipients", Some("['../archive.pem', '../node-1.pem']"));
+    cluster.set_archive(0, "tombstone_expiry", Some(expiry::PERIOD));
+
     bundle::sign_first(&cluster);
     cluster
 }
