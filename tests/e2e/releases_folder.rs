@@ -7,6 +7,7 @@ mod cards;
 pub mod permits;
 mod record;
 mod since_0_2;
+mod vote;
 
 use crate::freezes::{key_scope, wait_for_freezes};
 use crate::harness::admins::{self, ALICE, BOB, NO_CHANGE, TestBundle, now};
@@ -22,7 +23,7 @@ use crate::proofs;
 use serde_json::{Value, json};
 use tally_client::{BackupItem, Client, RequestState};
 use tally_domain::token::CardToken;
-use tally_domain::{Edition, PublicKey, Reason, RequestId};
+use tally_domain::{EditionRule, PublicKey, Reason, RequestId};
 use tally_store_replica::testing::{Postgres, url};
 
 /// The one release whose folder has nothing of what [`since_0_2`] checks.
@@ -86,6 +87,7 @@ macro_rules! earlier_releases {
 earlier_releases! {
     todays_nodes_open_the_folder_of_0_1_0: "0.1.0",
     todays_nodes_open_the_folder_of_0_2_0: "0.2.0",
+    todays_nodes_open_the_folder_of_0_3_0: "0.3.0",
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -164,6 +166,7 @@ async fn open_and_then(version: &str, last_check: impl AsyncFnOnce(&Cluster, &[T
     client.request(waiting).await.unwrap();
 
     let mut chain = recorded_bundles(&cluster);
+    vote::wait_finished(&cluster, chain.last().unwrap()).await;
     let renewal = renew(&cluster, chain.last().unwrap()).await;
     chain.push(renewal);
     freeze_is_remembered(&cluster, &client, &created).await;
@@ -178,7 +181,7 @@ async fn open_and_then(version: &str, last_check: impl AsyncFnOnce(&Cluster, &[T
     released::check_payment(&client, &created, 2, LIMIT - PAID_USDC).await;
     assert_eq!(reason(sign(&cluster.at(2), pay(3, LIMIT)).await), Reason::VelocityLimit);
     let active = chain.last_mut().unwrap();
-    if active.bundle.edition() == Edition::One {
+    if !active.bundle.edition().has(EditionRule::NewShares) {
         let next = permit_refresh(&cluster, active).await;
         chain.push(next);
     }

@@ -7,7 +7,7 @@ use crate::harness::cluster::Cluster;
 use crate::harness::processor::{FORWARD_RULE, TestProcessor, write_routes};
 use crate::harness::released::{self, Fixtures};
 use serde_json::json;
-use tally_domain::Edition;
+use tally_domain::{Edition, EditionRule};
 
 /// Returns the bundle that it has activated.
 pub async fn complete_and_charge(
@@ -18,7 +18,7 @@ pub async fn complete_and_charge(
 ) -> TestBundle {
     let client = cluster.at(0);
     let (domain, token) = &created.cards[0];
-    if active.bundle.edition() < Edition::Three {
+    if !active.bundle.edition().has(EditionRule::CardDetails) {
         assert_eq!(code(update(&client, domain, (token, None), 0, expiring("2030-04")).await), "EDITION_TOO_OLD");
         assert_eq!(
             code(tokenize_with(&client, domain, (&nth_card(1), None), expiring("2030-04")).await),

@@ -1,26 +1,28 @@
 //! Writes the newest release's `folder.tar.gz`. Every node and command here runs a program of that release.
 
 use super::since_0_2::{self, RESHARED};
-use super::{PAID_USDC, recording};
+use super::{PAID_USDC, recording, vote};
 use crate::freezes::{freeze, key_scope};
-use crate::harness::admins::{self, ALICE, BOB, NO_CHANGE, TestBundle, now, wait_active};
+use crate::harness::admins::{self, DAY_MS, TestBundle, now, wait_active};
 use crate::harness::approvers::{board_message, poll_request, submit_pending};
-use crate::harness::cluster::Cluster;
+use crate::harness::cluster::{Cluster, HOLD_FILE};
 use crate::harness::custody::backup_dir;
 use crate::harness::ports;
-use crate::harness::released::{self, program};
+use crate::harness::released;
 use crate::harness::requests::*;
 use crate::harness::sinks::{self, Receiver};
+use crate::recorded_stores::record::command;
+use crate::recorded_stores::released_bundles::{self, ADMINS};
 use serde_json::{Value, json};
-use std::process::Command;
 use tally_client::{Client, RequestParams};
 use tally_domain::roster::RosterNode;
 use tally_domain::{Purpose, Scheme};
+use tally_policy::renewal::BACKDATE_MS;
 use tally_store_replica::testing::Postgres;
 
-/// The validity of the last bundle: long enough to finish recording on a busy machine. It has expired on any later day,
-/// so the test behaves the same whenever it runs.
-const VALID_MS: u64 = 15 * 60_000;
+/// The remaining validity of the last two bundles: long enough to finish recording on a busy machine. The recording
+/// waits until they have expired, so the test behaves the same whenever it runs.
+const VALID_MS: u64 = 60_000;
 
 pub async fn run() {
     let recording = recording(released::newest());
@@ -31,7 +33,7 @@ pub async fn run() {
         make_recovery_key(&cluster, i);
         cluster.enable_backups(i);
     }
-    let first = admins::sign_first(&cluster, 24 * 3_600_000);
+    let first = released_bundles::sign_first(&cluster, 0);
     let (reshared, delivered) = sign_with_a_sink(&mut cluster).await;
     let server = move_to_postgres(&mut cluster).await;
     let second = enrol_passkey(&cluster, first).await;
@@ -42,14 +44,16 @@ pub async fn run() {
     let fixtures = released::create_fixtures(&client).await;
     released::check_payment(&client, &fixtures, 0, PAID_USDC).await;
     since_0_2::approve_with_passkey(&cluster, &fixtures, "approved with a passkey").await;
-    let mut renewal = third.next_within(4, NO_CHANGE, &[BOB], VALID_MS).envelope;
+
+    let mut renewal = sign_expiring(&cluster, &third, 4, "--key bob.key").envelope;
     renewal.attach(since_0_2::passkey_signature(renewal.digest()));
     activate(&cluster, &TestBundle::of(renewal)).await;
     let waiting = submit_pending(&client, board_message("waits")).await.request_id();
     freeze(&cluster.at(0), &key_scope("tap")).await.unwrap();
     cluster.wait_for_share_backups().await;
     cluster.wait_for_backups(0, |backups| backups.missing_count == 0).await;
-    (0..3).for_each(|i| cluster.stop(i));
+    let unfinished = sign_expiring(&cluster, &third, 5, ADMINS);
+    vote::record(&mut cluster, &unfinished).await;
 
     since_0_2::dump_journal(&cluster, &server);
     let facts = json!({
@@ -62,14 +66,10 @@ pub async fn run() {
     pack(&cluster, &facts);
 }
 
-/// Runs a line that begins with a program of the release, in the cluster's directory.
-#[track_caller]
-fn command(cluster: &Cluster, line: &str) {
-    let mut args = line.split(' ');
-    let mut command = Command::new(program(args.next().unwrap()));
-    command.args(args).current_dir(cluster.dir.path()).env("TALLY_PROFILE", "payouts-1/profile.toml");
-    let done = command.output().unwrap();
-    assert!(done.status.success(), "{line}: {done:?}");
+/// Signs a renewal that has [`VALID_MS`] left. `tally` takes only whole days, so it signs almost a day ago.
+fn sign_expiring(cluster: &Cluster, renewed: &TestBundle, version: u64, keys: &str) -> TestBundle {
+    let age_ms = DAY_MS - BACKDATE_MS - VALID_MS;
+    released_bundles::sign(cluster, &renewed.files, version, age_ms, &format!("--days 1 {keys}"))
 }
 
 fn make_recovery_key(cluster: &Cluster, i: usize) {
@@ -109,7 +109,7 @@ async fn move_to_postgres(cluster: &mut Cluster) -> Postgres {
 
 async fn enrol_passkey(cluster: &Cluster, mut first: TestBundle) -> TestBundle {
     first.files.insert("console.toml".into(), since_0_2::console_toml().into());
-    let second = first.next(2, NO_CHANGE, &[ALICE, BOB]);
+    let second = released_bundles::sign(cluster, &first.files, 2, 0, ADMINS);
     activate(cluster, &second).await;
     second
 }
@@ -135,11 +135,11 @@ async fn replace_third_node(cluster: &mut Cluster, active: &TestBundle) -> TestB
     let machine = RosterNode { address: recording.address(2).to_string(), ..cluster.new_machine(2, "signer") };
     recording.fix_address(cluster, 2);
     cluster.enable_backups(2);
-    let next = active.with_nodes(3, &active.nodes_with(&machine), &[]);
+    let files = active.with_nodes(3, &active.nodes_with(&machine), &[]).files;
+    let next = released_bundles::sign(cluster, &files, 3, 0, ADMINS);
     cluster.change_nodes(active, &next).await;
-    save_bundle(cluster, &next);
     cluster.pin(2, &next);
-    cluster.launch(2, &[]);
+    vote::launch_third_node(cluster);
     cluster.wait_synced(2).await;
     // The release reports the end of state sync shortly before it accepts calls.
     poll_request(cluster, 2, "it takes calls", async |c: Client| c.keys().await.ok()).await;
@@ -164,5 +164,6 @@ fn repair_and_reshare(cluster: &Cluster) {
 fn pack(cluster: &Cluster, facts: &Value) {
     sinks::configure(cluster, 0, "");
     std::fs::write(cluster.file("facts.json"), facts.to_string()).unwrap();
-    recording(released::newest()).pack(cluster, &["tallyd.log", "intents", "database.url"]);
+    let excluded = ["tallyd.log", "intents", "database.url", HOLD_FILE, "*.reached", vote::FULL_DISK_FILE];
+    recording(released::newest()).pack(cluster, &excluded);
 }
