@@ -20,14 +20,13 @@ mod runner;
 mod site;
 mod traffic;
 
-use crate::harness::programs;
 use generator::{EPISODES, generate};
 use std::time::{Duration, Instant};
 
 async fn run_seed(seed: u64) {
     let start = Instant::now();
     let history = generate(seed, EPISODES);
-    let mut site = site::Site::start(&history, &programs::path("tallyd")).await;
+    let mut site = site::Site::start(&history).await;
     if let Err(violation) = runner::run(&mut site, &history).await {
         panic!("seed {seed}: {violation}");
     }

@@ -96,6 +96,7 @@ mod harness {
     pub mod telemetry;
     pub mod tpm;
     pub mod vault;
+    pub mod votes;
     pub mod wait;
 }
 mod health;

@@ -1,17 +1,14 @@
 //! A bundle can always get a successor, whatever rivals, vetoes and lost nodes interrupt the vote.
 
-use crate::harness::admins::{self, ALICE, BOB, DAY_MS, RESTRICTIVE, TestBundle, propose, wait_active};
+use crate::harness::admins::{self, ALICE, BOB, DAY_MS, RESTRICTIVE, TestBundle, propose, veto, wait_active};
 use crate::harness::cluster::{Cluster, ClusterSpec};
 use crate::harness::requests::reason;
+use crate::harness::votes::{Ballot, accepts_certificate};
 use crate::harness::wait::{wait_for, wait_until};
-use crate::harness::{programs, raw, released};
 use crate::signing::export_logs;
 use tally_audit::event::{BundleEvent, Event, EventBody};
-use tally_client::{ClientError, RequestParams};
-use tally_domain::Reason;
-use tally_domain::activation::BundleName;
 use tally_domain::health::FindingKind;
-use tally_proto::v1::{self, peer_service_client::PeerServiceClient};
+use tally_domain::{Edition, Reason};
 
 const FIVE: ClusterSpec<'static> = ClusterSpec { signers: 3, witnesses: 2, limits: None };
 
@@ -24,12 +21,6 @@ async fn launch(cluster: &mut Cluster, nodes: &[usize], env: &[(&str, &str)]) {
     for i in nodes {
         cluster.wait_serving(*i).await;
     }
-}
-
-async fn veto(cluster: &Cluster, i: usize, bundle: &TestBundle) -> Result<(), ClientError> {
-    let client = cluster.at(i);
-    let name = BundleName { version: bundle.bundle.version(), digest: bundle.digest() };
-    client.veto(&client.seal(RequestParams::veto_policy(name).unwrap()).unwrap()).await.map(drop)
 }
 
 fn consent(cluster: &Cluster, i: usize, arguments: &[&str]) {
@@ -92,7 +83,7 @@ async fn veto_and_rivals_leave_a_successor(edition: u32) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s_2_3_a_veto_and_rivals_leave_a_successor() {
-    veto_and_rivals_leave_a_successor(4).await;
+    veto_and_rivals_leave_a_successor(Edition::NEWEST.number()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -206,55 +197,35 @@ async fn a_missing_consent_is_not_reported_as_a_split() {
     wait_active(&cluster, voter, &next).await;
 }
 
-/// Five nodes of 0.3.0, none of them running yet.
-fn released_cluster() -> (Cluster, TestBundle) {
-    let cluster = Cluster::prepare_with_program(&released::program("tallyd"), FIVE).with_edition(3);
-    let first = admins::sign_first(&cluster, DAY_MS);
-    (cluster, first)
-}
-
-/// Has nodes of 0.3.0 vote for a bundle while all others are down. Returns their votes.
-async fn vote_apart(cluster: &mut Cluster, nodes: &[usize], bundle: &TestBundle) -> Vec<v1::Statement> {
-    launch(cluster, nodes, &[]).await;
-    let has_all = async || {
-        propose(&cluster.at(nodes[0]), bundle).await.unwrap().not_active.unwrap().votes as usize == nodes.len()
-    };
-    wait_until("they have voted", has_all).await;
-    let mut votes = Vec::new();
-    for i in nodes {
-        votes.extend(announce(cluster, *i, bundle, Vec::new()).await.unwrap().vote);
-    }
-    veto(cluster, nodes[0], bundle).await.unwrap();
-    for i in nodes {
-        cluster.stop(*i);
-        cluster.nodes[*i].program = programs::path("tallyd");
-    }
-    votes
-}
-
-async fn announce(
-    cluster: &Cluster,
-    i: usize,
-    bundle: &TestBundle,
-    certificate: Vec<v1::Statement>,
-) -> Option<v1::TellBundleResponse> {
-    let version = bundle.bundle.version();
-    let digest = bundle.digest().0.into();
-    let request = v1::TellBundleRequest { version, digest, certificate, ..Default::default() };
-    let mut peer = PeerServiceClient::new(raw::as_node(cluster, (i + 1) % 5, i).await);
-    peer.tell_bundle(request).await.ok().map(tonic::Response::into_inner)
-}
-
-mod of_the_release {
+mod splits {
     use super::*;
+
+    /// Five nodes whose votes are permanent, none of them running yet.
+    fn prepare() -> (Cluster, TestBundle) {
+        let cluster = Cluster::prepare_with(FIVE).with_edition(3);
+        let first = admins::sign_first(&cluster, DAY_MS);
+        (cluster, first)
+    }
+
+    /// Has each group of nodes vote for its own rival, and then veto it.
+    async fn split(cluster: &mut Cluster, groups: &[&[usize]], rivals: &[TestBundle]) {
+        let mut ballots = Vec::new();
+        for rival in rivals {
+            ballots.push(Ballot::prepare(cluster, rival).await);
+        }
+
+        for (group, ballot) in groups.iter().zip(ballots) {
+            for i in *group {
+                ballot.vote_and_veto(cluster, *i).await;
+            }
+        }
+    }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_split_between_bundles_with_one_version_is_reported() {
-        let (mut cluster, first) = released_cluster();
-        for (i, valid_ms) in [(0, DAY_MS), (1, DAY_MS / 2)] {
-            vote_apart(&mut cluster, &[i], &first.next_within(2, RESTRICTIVE, &[ALICE, BOB], valid_ms)).await;
-        }
-        (2..5).for_each(|i| cluster.nodes[i].program = programs::path("tallyd"));
+        let (mut cluster, first) = prepare();
+        let forks = [DAY_MS, DAY_MS / 2].map(|valid_ms| first.next_within(2, RESTRICTIVE, &[ALICE, BOB], valid_ms));
+        split(&mut cluster, &[&[0], &[1]], &forks).await;
         launch(&mut cluster, &[0, 1, 2, 3, 4], &[]).await;
         assert_eq!(propose(&cluster.at(2), &change(&first, 3)).await.unwrap().proposal.state, "ready");
         wait_until("the split is reported", async || reports_split(&cluster, 0).await).await;
@@ -262,11 +233,9 @@ mod of_the_release {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_split_of_two_two_and_one_is_critical_until_a_revote() {
-        let (mut cluster, first) = released_cluster();
+        let (mut cluster, first) = prepare();
         let rivals = [2, 3, 4].map(|version| change(&first, version));
-        for (nodes, rival) in [&[0, 3][..], &[1, 4], &[2]].into_iter().zip(&rivals) {
-            vote_apart(&mut cluster, nodes, rival).await;
-        }
+        split(&mut cluster, &[&[0, 3], &[1, 4], &[2]], &rivals).await;
         admins::set_delay(&cluster, crate::harness::states::LONG_S);
         launch(&mut cluster, &[0, 1, 2, 3, 4], &[]).await;
         wait_until("the split is reported", async || reports_split(&cluster, 0).await).await;
@@ -299,17 +268,21 @@ mod of_the_release {
         }
         cluster.stop(0);
         let downgrade = cluster.nodes[0].tallyd().arg("--downgrade-store").output().unwrap();
-        assert!(String::from_utf8_lossy(&downgrade.stderr).contains("revote"), "{downgrade:?}");
+        assert!(downgrade.status.success(), "the last release reads a revote: {downgrade:?}");
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_certificate_of_annulled_votes_is_refused() {
-        let (mut cluster, first) = released_cluster();
+        let (mut cluster, first) = prepare();
         let hidden = change(&first, 2);
         let next = change(&first, 3);
-        let mut certificate = vote_apart(&mut cluster, &[0, 3], &hidden).await;
-        certificate.extend(vote_apart(&mut cluster, &[1, 4], &hidden).await);
-        vote_apart(&mut cluster, &[2], &hidden).await;
+        let ballot = Ballot::prepare(&mut cluster, &hidden).await;
+        let mut certificate = Vec::new();
+        for i in [0, 1, 3, 4] {
+            certificate.push(ballot.vote_and_veto(&mut cluster, i).await);
+        }
+        ballot.vote_and_veto(&mut cluster, 2).await;
+
         let all = [0, 1, 2, 3, 4];
         (0..5).for_each(|i| consent(&cluster, i, &["--accept-revote", "1"]));
         launch(&mut cluster, &all, &[]).await;
@@ -318,9 +291,9 @@ mod of_the_release {
         // Only the node that has voted again is bound. The other one shows that the certificate is valid.
         for (i, is_accepted) in [(voter, false), ((voter + 1) % 5, true)] {
             launch(&mut cluster, &[i], &[]).await;
-            assert!(announce(&cluster, i, &hidden, certificate.clone()).await.is_none());
+            assert!(!accepts_certificate(&cluster, i, &hidden, &certificate).await);
             consent(&cluster, i, &["--accept-revote", "1", "--withdraw"]);
-            assert_eq!(announce(&cluster, i, &hidden, certificate.clone()).await.is_some(), is_accepted);
+            assert_eq!(accepts_certificate(&cluster, i, &hidden, &certificate).await, is_accepted);
             cluster.kill(i);
         }
     }

@@ -1,67 +1,61 @@
-//! Tests the test: on the nodes of 0.3.0, whose votes can split, the checker must report a stuck cluster. After an
-//! update, it must get the same cluster working again.
-//!
-//! Each case joins two generated episodes that split the votes without a race. They come from different seeds, because
-//! a search for both in one history takes minutes.
+//! Tests the test: the checker must report a cluster that can activate no bundle, and must get one with split votes
+//! working again. Generated histories seldom reach either state.
 
-use super::generator::{EPISODES, generate};
-use super::history::{Change, Command, Episode, History, Operation, Start};
-use super::runbooks::Requirement;
+use super::history::{Change, History, Start};
+use super::runbooks::{Health, Requirement};
 use super::site::Site;
-use super::{checker, runner};
-use crate::harness::{programs, released};
-
-/// Many times the seeds that are needed. The search fails if the generator can no longer produce a split.
-const SEEDS_MAX: u64 = 500_000;
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rival_proposals_leave_the_release_stuck() {
-    let first = find_episode(3, |first| !first.down.is_empty() && only_restricts(first));
-    let second = find_episode(3, |second| {
-        let share_no_node = (0..3).all(|node| first.down.contains(&node) != second.down.contains(&node));
-        share_no_node && only_restricts(second)
-    });
-    assert_stuck(3, [first, second]).await;
-}
+use super::{checker, operations};
+use crate::harness::admins::TestBundle;
+use crate::harness::votes::Ballot;
+use crate::harness::wait::wait_until;
+use tally_domain::health::FindingKind;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn veto_after_votes_leaves_the_release_stuck() {
-    let first = find_episode(5, |first| first.down.len() == 2 && first.commands.len() == 1 && only_restricts(first));
-    let second = find_episode(5, |second| {
-        second.down == first.down && matches!(second.commands[..], [Command { operation: Operation::Veto, .. }])
-    });
-    assert_stuck(5, [first, second]).await;
-}
+async fn votes_for_rivals_leave_a_cluster_stuck_until_all_nodes_revote() {
+    let mut site = stopped_site(3).await;
+    let rivals = [2, 3].map(|version| successor(&site, version));
+    let left = Ballot::prepare(&mut site.cluster, &rivals[0]).await;
+    let right = Ballot::prepare(&mut site.cluster, &rivals[1]).await;
+    left.vote(&mut site.cluster, 0).await;
+    right.vote(&mut site.cluster, 1).await;
 
-/// The generated histories of the release on this many nodes, without a loss.
-fn histories(nodes: usize, episodes: usize) -> impl Iterator<Item = History> {
-    let all = (0..SEEDS_MAX).map(move |seed| generate(seed, episodes));
-    all.filter(move |history| history.nodes == nodes && history.start != Start::Newest && history.loss.is_none())
-}
-
-fn find_episode(nodes: usize, is_wanted: impl Fn(&Episode) -> bool) -> Episode {
-    let mut episodes = histories(nodes, EPISODES).flat_map(|history| history.episodes);
-    episodes.find(|episode| episode.faults.is_empty() && is_wanted(episode)).expect("no seed has this episode")
-}
-
-fn only_restricts(episode: &Episode) -> bool {
-    let mut operations = episode.commands.iter().map(|command| &command.operation);
-    operations.all(|operation| matches!(operation, Operation::Propose { change: Change::Restrictive, .. }))
-}
-
-async fn assert_stuck(nodes: usize, episodes: [Episode; 2]) {
-    assert_eq!(released::newest(), "0.3.0", "later releases do not have these splits, so remove this module");
-    let history = History { episodes: episodes.into(), ..histories(nodes, 0).next().unwrap() };
-    let mut site = Site::start(&history, &released::program("tallyd")).await;
-    let violation = runner::run(&mut site, &history).await.expect_err("the checker has missed the split");
-    println!("seed {}: {violation}", history.seed);
+    site.run_all_but(&[2].into()).await;
+    wait_for_split(&site).await;
+    let violation = checker::check(&mut site).await.expect_err("the checker has missed that the cluster is stuck");
     assert_eq!(violation.requirement, Requirement::BundleActivates);
-    assert!(violation.health.is_healthy, "0.3.0 does not report a split, so something else is wrong");
 
-    for node in site.running() {
-        site.kill(node);
-        site.cluster.nodes[node].program = programs::path("tallyd");
-    }
     site.end_faults().await;
     checker::check(&mut site).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn veto_after_votes_is_overcome_by_a_revote() {
+    let mut site = stopped_site(5).await;
+    let vetoed = successor(&site, 2);
+    let ballot = Ballot::prepare(&mut site.cluster, &vetoed).await;
+    for node in 0..3 {
+        ballot.vote_and_veto(&mut site.cluster, node).await;
+    }
+
+    site.end_faults().await;
+    wait_for_split(&site).await;
+    checker::check(&mut site).await.unwrap();
+}
+
+/// A cluster of edition 3 with its keys and data.
+async fn stopped_site(nodes: usize) -> Site {
+    let start = Start::NativeEngine;
+    let history = History { seed: 0, nodes, start, has_presignatures: false, loss: None, episodes: Vec::new() };
+    let mut site = Site::start(&history).await;
+    (0..nodes).for_each(|node| site.kill(node));
+    site
+}
+
+fn successor(site: &Site, version: u64) -> TestBundle {
+    let first = TestBundle::read(&site.cluster.file("first.bundle"));
+    TestBundle::of(operations::successor(&first, version, Change::Restrictive, &site.ledger))
+}
+
+async fn wait_for_split(site: &Site) {
+    wait_until("the split is reported", async || Health::of(site).shows(FindingKind::VotesSplit)).await;
 }

@@ -3,12 +3,11 @@
 use super::history::{Change, Command, Episode, Fault, History, Loss, LossKind, Operation, Start};
 use super::site::Site;
 use super::{checker, losses, operations, runner, traffic};
-use crate::harness::programs;
 use crate::harness::wait::wait_until;
 
 async fn run(start: Start, loss: Option<Loss>, episodes: Vec<Episode>) {
     let history = History { seed: 0, nodes: 3, start, has_presignatures: false, loss, episodes };
-    let mut site = Site::start(&history, &programs::path("tallyd")).await;
+    let mut site = Site::start(&history).await;
     runner::run(&mut site, &history).await.unwrap();
 }
 
@@ -73,7 +72,7 @@ async fn restored_share_of_an_abandoned_import_is_repaired() {
 async fn restore_between_two_imports(misses_certificate: Option<usize>) {
     let history =
         History { seed: 0, nodes: 3, start: Start::Newest, has_presignatures: false, loss: None, episodes: vec![] };
-    let mut site = Site::start(&history, &programs::path("tallyd")).await;
+    let mut site = Site::start(&history).await;
     let command = Command { via: 1, operation: Operation::Import("imported", tally_domain::Scheme::Ed25519) };
     let import = |site: &Site| operations::run(site.directory(), site.client(), site.ledger.clone(), command.clone());
     let pause = site.cluster.pause_at(2, "share.after");
@@ -106,7 +105,7 @@ async fn restore_between_two_imports(misses_certificate: Option<usize>) {
 async fn pending_import_shows_no_addresses() {
     let history =
         History { seed: 0, nodes: 3, start: Start::Newest, has_presignatures: false, loss: None, episodes: vec![] };
-    let mut site = Site::start(&history, &programs::path("tallyd")).await;
+    let mut site = Site::start(&history).await;
     let pause = site.cluster.pause_at(2, "share.after");
     let command = Command { via: 1, operation: Operation::Import("imported", tally_domain::Scheme::Ed25519) };
     let import = tokio::spawn(operations::run(site.directory(), site.client(), site.ledger.clone(), command));
@@ -123,7 +122,7 @@ async fn pending_import_shows_no_addresses() {
 async fn leader_whose_clock_has_just_stepped_ahead_does_not_block_its_limit() {
     let history =
         History { seed: 0, nodes: 3, start: Start::Newest, has_presignatures: true, loss: None, episodes: vec![] };
-    let mut site = Site::start(&history, &programs::path("tallyd")).await;
+    let mut site = Site::start(&history).await;
     let leader = site.cluster.at(0);
     for _ in 0..3 {
         traffic::pay(&leader, &site.ledger).await.unwrap();

@@ -10,7 +10,7 @@ use crate::harness::admins::TestBundle;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fmt;
-use tally_domain::Edition;
+use tally_domain::EditionRule;
 use tally_domain::health::FindingKind;
 use tally_domain::key::change::ShareChange;
 use tally_domain::share::ShareState;
@@ -78,7 +78,7 @@ impl Health {
         Self { is_healthy: output.status.success(), findings: status["findings"].clone() }
     }
 
-    fn shows(&self, kind: FindingKind) -> bool {
+    pub fn shows(&self, kind: FindingKind) -> bool {
         let mut findings = self.findings.as_array().into_iter().flatten();
         findings.any(|finding| finding["kind"] == kind.as_str() && finding["severity"] == "critical")
     }
@@ -154,7 +154,7 @@ pub async fn follow(site: &mut Site) {
 async fn accept_revote(site: &Site) -> Outcome {
     let running = site.running();
     let active = operations::active_bundle(&site.cluster.at(running[0])).await?.bundle;
-    if active.edition() < Edition::Four {
+    if !active.edition().has(EditionRule::VotingRounds) {
         running.iter().for_each(|node| site.operator_runs(*node, &format!("--accept-revote {}", active.version())));
     }
     Ok(())

@@ -9,7 +9,7 @@ use crate::harness::processor::{self, TestProcessor, Tls};
 use crate::harness::requests::{create, key};
 use crate::harness::states::wait_all_connected;
 use crate::harness::{admins, cards, released, vault};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use tally_client::Client;
 use tally_domain::{Purpose, Scheme};
@@ -46,17 +46,17 @@ pub struct Site {
 
 impl Site {
     /// No node runs yet.
-    pub fn prepare(history: &History, program: &Path) -> Self {
+    pub fn prepare(history: &History) -> Self {
         let History { seed, nodes, start, has_presignatures, loss, .. } = *history;
         let processor = TestProcessor::start(Tls::Modern).unwrap();
-        let cluster = prepare(history, program, &processor);
+        let cluster = prepare(history, &processor);
         let machines = vec![Machine::Down; nodes];
         note(format!("seed {seed}: {nodes} nodes, {start:?}, presignatures: {has_presignatures}, {loss:?}"));
         Self { cluster, processor, machines, ledger: Arc::default(), lost: None, unaccepted: None }
     }
 
-    pub async fn start(history: &History, program: &Path) -> Self {
-        let mut site = Self::prepare(history, program);
+    pub async fn start(history: &History) -> Self {
+        let mut site = Self::prepare(history);
         let needs_backups = history.loss.is_some_and(|loss| loss.kind == LossKind::Machine && loss.node == HOME);
         if needs_backups {
             site.cluster.enable_backups(HOME);
@@ -113,13 +113,12 @@ impl Drop for Site {
     }
 }
 
-fn prepare(history: &History, program: &Path, processor: &TestProcessor) -> Cluster {
+fn prepare(history: &History, processor: &TestProcessor) -> Cluster {
     // Each client has its own budget, so that the checker can pay after the traffic has reached the limit.
     let max = PAYMENTS_MAX as u128 * PAYMENT_USDC;
     let limits = format!("[[limit]]\nid = 'day'\nasset = 'USDC'\nmax = '{max}'\nper = '24h'\nby = ['client']\n");
     let spec = ClusterSpec { signers: SIGNERS, witnesses: history.nodes - SIGNERS, limits: Some(&limits) };
-    let mut cluster =
-        Cluster::prepare_with_program(program, spec).with_rules(released::KEY_RULES).with_rules(IMPORT_RULE);
+    let mut cluster = Cluster::prepare_with(spec).with_rules(released::KEY_RULES).with_rules(IMPORT_RULE);
     cluster = cluster.with_rules(processor::FORWARD_RULE);
     processor::write_routes(&cluster.file("policy"), DOMAIN, processor);
     processor::configure(&cluster, "test", processor);

@@ -5,7 +5,7 @@ use super::cluster::{Cluster, bundle_toml_with};
 use crate::signing::export_logs;
 use std::path::Path;
 use tally_audit_verify::verify::{BundleFacts, Bundles, Report, TrustedInputs, verify_together};
-use tally_client::{Client, ClientError, Proposed};
+use tally_client::{Client, ClientError, Proposed, RequestParams};
 use tally_devtools::dev::builder;
 use tally_domain::activation::BundleName;
 use tally_domain::dsse::SigningKey;
@@ -169,6 +169,12 @@ pub async fn start_with_delay(seconds: u64) -> (Cluster, TestBundle) {
 
 pub async fn propose(client: &Client, bundle: &TestBundle) -> Result<Proposed, ClientError> {
     client.propose(bundle.bytes()).await
+}
+
+pub async fn veto(cluster: &Cluster, i: usize, bundle: &TestBundle) -> Result<(), ClientError> {
+    let client = cluster.at(i);
+    let name = BundleName { version: bundle.bundle.version(), digest: bundle.digest() };
+    client.veto(&client.seal(RequestParams::veto_policy(name).unwrap()).unwrap()).await.map(drop)
 }
 
 /// Verifies every node's audit log offline against these bundles. The first bundle is the pinned one.

@@ -49,7 +49,7 @@ impl Run {
             loss: None,
             episodes: Vec::new(),
         };
-        let site = Site::prepare(&setup, &programs::path("tallyd"));
+        let site = Site::prepare(&setup);
         (0..SIGNERS).for_each(|node| site.cluster.enable_backups(node));
         let mut run = Self {
             site,
