@@ -66,11 +66,16 @@ async fn stored_link_id(client: &Client, domain: &str, token: &CardToken) -> Str
     client.reveal_card(&reveal).await.unwrap().details.transaction_link_id.unwrap().to_string()
 }
 
-/// Checks that a home node which cannot store a Transaction Link ID does not store the card without it.
-pub async fn link_id_is_refused(client: &Client, domain: &str, expected: Reason) {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn edition_3_does_not_store_a_card_without_its_link_id() {
+    let cluster = Cluster::prepare(3).with_edition(3).started().await;
+    let client = &cluster.at(0);
+    let domain = "cards";
+    create_domain(client, &spec(domain, hybrid())).await.unwrap();
+
     let card = nth_card(77);
     let details = || CardDetails::new().transaction_link_id(LINK_ID);
-    assert_eq!(reason(tokenize_with(client, domain, (&card, None), details()).await), expected);
+    assert_eq!(reason(tokenize_with(client, domain, (&card, None), details()).await), Reason::BundleEdition);
     let params = RequestParams::tokens(key(domain), "", Call::TokenizeMany { rows_max: 1, import: None });
     let mut stream = client.tokenize_many(&client.sign_intent(params).unwrap()).await.unwrap();
     let sent = stream.send_with_details(vec![(row(&card), details())]).await;

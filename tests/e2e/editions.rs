@@ -135,6 +135,7 @@ async fn a_used_up_limit_keeps_its_count_when_the_edition_rises_and_a_chain_join
     let newest = Some(tally_domain::Edition::NEWEST.number());
     let all_read_it = async |c: Client| c.node().await.ok().filter(|n| n.peers.iter().all(|p| p.edition == newest));
     poll_request(&cluster, 0, "it knows the editions of its peers", all_read_it).await;
+    assert!(warns_of_its_edition(&cluster).await);
 
     let assets = String::from_utf8(first.files["assets.toml"].clone()).unwrap();
     let with_chain = format!("{assets}\n{BNB_CHAIN}");
@@ -155,5 +156,11 @@ async fn a_used_up_limit_keeps_its_count_when_the_edition_rises_and_a_chain_join
         sign(&cluster.at(2), usdc_transfer(nonce, 1, 20)).await.unwrap();
     }
     assert_eq!(reason(sign(&cluster.at(0), usdc_transfer(4, 1, 20)).await), Reason::VelocityLimit);
+    assert!(!warns_of_its_edition(&cluster).await, "no later edition corrects a defect of edition 4");
     verify_logs(&cluster, &[&first, &raised, &joined, &left]).await;
+}
+
+async fn warns_of_its_edition(cluster: &Cluster) -> bool {
+    let findings = cluster.at(0).node_status().await.unwrap().health.unwrap().findings;
+    findings.iter().any(|finding| finding.kind.as_str() == "old_edition")
 }

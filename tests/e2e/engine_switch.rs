@@ -82,7 +82,8 @@ async fn wait_for_progress(callers: &[Caller]) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn released_cluster_is_upgraded_and_switched_to_the_native_engine_while_it_signs() {
     let mut cluster = released::prepare_unsigned().with_edition(2);
-    // The limits of later releases need edition 3.
+    // The limits and prices of later releases need a later edition.
+    std::fs::remove_file(cluster.file("policy/prices.toml")).unwrap();
     std::fs::copy(released::recorded_path("0.2.0", "policy/limits.toml"), cluster.file("policy/limits.toml")).unwrap();
     let first = admins::sign_first(&cluster, 30 * admins::DAY_MS);
     (0..3).for_each(|i| cluster.enable_backups(i));
@@ -141,7 +142,7 @@ async fn switch(cluster: &Cluster, first: &TestBundle) -> TestBundle {
         wait_active(cluster, i, &second).await;
     }
     assert_eq!(engine(), "native");
-    assert_eq!(notices().await, [second.bundle.edition() < tally_domain::Edition::Four, false]);
+    assert_eq!(notices().await, [true, false], "edition 3 is still old");
     second
 }
 

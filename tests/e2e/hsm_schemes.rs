@@ -1,14 +1,18 @@
 //! Keys that clients of 0.3.0 cannot read do not break their lists. `clients/test/keys.py` checks the signatures.
 
-use crate::harness::admins;
-use crate::harness::cluster::Cluster;
+use crate::harness::cluster::{Cluster, TENANT};
+use crate::harness::recorded::replace;
 use crate::harness::released::program;
 use crate::harness::requests::key;
 use crate::harness::wait::wait_until;
+use crate::harness::{admins, raw};
 use serde_json::Value;
 use std::process::Command;
 use tally_client::{ClientError, RequestParams, RequestState};
 use tally_domain::{ExactHsmKeySpec, ExactHsmScheme, ExactPurpose};
+use tally_proto::v1;
+use tally_proto::v1::activity_service_client::ActivityServiceClient;
+use tally_proto::v1::signing_service_client::SigningServiceClient;
 
 /// Each key has the name of its scheme. Only the first is known to 0.3.0.
 const KEYS: [&str; 4] = ["ecdsa-p256", "ecdsa-p384", "rsa-2048-pkcs1", "rsa-4096"];
@@ -25,9 +29,38 @@ fn names(list: &Value) -> Vec<&str> {
     list["keys"].as_array().unwrap().iter().map(|key| key["name"].as_str().unwrap()).collect()
 }
 
+/// Lists, searches and watches all `count` requests without `known_schemes`, as a client of 0.3.0 does.
+async fn older_clients_get_only_readable_results(cluster: &Cluster, count: usize) {
+    let channel = raw::as_client(cluster, 0).await;
+    let mut signing = SigningServiceClient::new(channel.clone());
+    let list = v1::ListRequestsRequest { tenant: TENANT.into(), page_size: 20, ..Default::default() };
+    let listed = signing.list_requests(list).await.unwrap().into_inner().requests;
+
+    let search = v1::SearchRequestsRequest { tenant: TENANT.into(), page_size: 20, ..Default::default() };
+    let page = ActivityServiceClient::new(channel).search_requests(search).await.unwrap().into_inner();
+    let found = page.requests.into_iter().filter_map(|found| found.request).collect();
+
+    let watch = v1::WatchRequestsRequest { tenant: TENANT.into(), cursor: "node-1/0".into() };
+    let mut updates = signing.watch_requests(watch).await.unwrap().into_inner();
+    let mut watched = Vec::new();
+    while watched.len() < count {
+        watched.extend(updates.message().await.unwrap().unwrap().request);
+    }
+
+    for requests in [listed, found, watched] {
+        assert_eq!(requests.len(), count);
+        let with_result = requests.iter().filter(|request| request.result.is_some());
+        assert_eq!(with_result.map(|request| request.key.as_str()).collect::<Vec<_>>(), KEYS[..1]);
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lists_show_newer_schemes_only_to_clients_that_know_them() {
-    let (cluster, first) = admins::start().await;
+    let (cluster, first) = admins::prepare();
+    // On a busy machine, generating an RSA key can hold up SoftHSM's other calls for longer than the default timeout.
+    replace(&cluster.file("node-1/node.toml"), "[hsm]\n", "[hsm]\ntimeout = \"60s\"\n");
+    let cluster = cluster.started().await;
+
     std::fs::write(cluster.file("text"), "hello").unwrap();
     for name in KEYS {
         cluster.run_json(0, &format!("tally key create {name} --backing hsm --home node-1 --scheme {name}"));
@@ -42,16 +75,18 @@ async fn lists_show_newer_schemes_only_to_clients_that_know_them() {
 
     let released = |line| serde_json::from_slice::<Value>(&run_released(&cluster, line)).unwrap();
     let request_count = |line| released(line)["requests"].as_array().unwrap().len();
-    assert_eq!(names(&released("key list")), KEYS[..1]);
+    assert_eq!(names(&released("key list")), KEYS);
     assert_eq!(request_count("request list"), requests.len());
     wait_until("the index has both requests", async || request_count("request list --key rsa-4096") == 2).await;
+    older_clients_get_only_readable_results(&cluster, requests.len()).await;
+
     for line in ["node status", "events --since beginning", "wrap list", "approvals", "sign ecdsa-p256 --message text"]
     {
         run_released(&cluster, line);
     }
     run_released(&cluster, &format!("request watch --from node-1/0 --count {}", requests.len()));
 
-    // The calls that return frozen types behave like a released client, and create nothing that they cannot return.
+    // The calls that return frozen types behave like a client of 0.3.0, and create nothing that they cannot return.
     assert_eq!(client.keys().await.unwrap().len(), 1);
     assert_eq!(client.all_key_details().await.unwrap().len(), 1);
     assert!(matches!(client.key(&key("rsa-4096")).await, Err(ClientError::Order { .. })));

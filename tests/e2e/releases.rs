@@ -1,7 +1,6 @@
 //! Mixed versions: a cluster is upgraded node by node from the last release to the current code, and everything keeps
 //! working.
 
-use crate::cards_details::link_id_is_refused;
 use crate::harness::admins::{self, ALICE, BOB, TestBundle, wait_active};
 use crate::harness::approvers::{board_message, poll_request, submit_approval, submit_pending, wait_for_signature};
 use crate::harness::cluster::Cluster;
@@ -11,7 +10,7 @@ use crate::harness::requests::*;
 use crate::releases_output::assert_compatible;
 use std::path::PathBuf;
 use tally_client::Client;
-use tally_domain::Reason;
+use tally_domain::{Edition, Reason};
 
 /// Whole USDC that are paid before the last node is updated: 400 at first, and 200 by each of two leaders.
 const PAID_USDC: u128 = 800;
@@ -67,8 +66,6 @@ async fn rolling_upgrade_from_the_released_version_keeps_everything_working() {
     cluster.run_text(0, "tally key refresh fast");
     let second = activate_bundle(&cluster, &first, 0).await;
 
-    link_id_is_refused(&cluster.at(0), &fixtures.cards[0].0, Reason::Malformed).await;
-
     // Upgrade a second node. Signing continues meanwhile.
     let signing = tokio::spawn({
         let client = cluster.client("payouts-1").rotated(1);
@@ -93,7 +90,6 @@ async fn rolling_upgrade_from_the_released_version_keeps_everything_working() {
     // With all nodes upgraded, the limit's usage is still exact to the last unit.
     restart_with(&mut cluster, 1, programs::path("tallyd")).await;
     exercise_all(&cluster, &fixtures, 1, "all").await;
-    link_id_is_refused(&cluster.at(0), &fixtures.cards[0].0, Reason::BundleEdition).await;
     assert_eq!(reason(sign(&cluster.at(0), pay(3, LIMIT - PAID_USDC + 1)).await), Reason::VelocityLimit);
     released::check_payment(&cluster.at(0), &fixtures, 4, LIMIT - PAID_USDC).await;
     assert_eq!(reason(sign(&cluster.at(1), pay(5, 1)).await), Reason::VelocityLimit);
@@ -145,18 +141,19 @@ async fn a_failed_upgrade_can_be_rolled_back_until_the_next_edition_is_active() 
         restart_with(&mut cluster, i, programs::path("tallyd")).await;
     }
     released::wait_all_updated(&cluster).await;
-    let third = second.next(3, ("bundle.toml", "edition = 3", "edition = 4"), &[ALICE, BOB]);
+    let third = released::raise_edition(&second);
+    let edition = format!("edition {}", Edition::NEWEST);
     // Without the first node's vote, the bundle stays pending.
     cluster.stop(0);
     admins::propose(&cluster.at(2), &third).await.unwrap();
     assert!(cluster.run_text(1, downgrade).contains("stop it first"));
     cluster.stop(2);
-    assert!(cluster.run_text(0, downgrade).contains("warning: the proposed bundle version 3 has edition 4"));
+    assert!(cluster.run_text(0, downgrade).contains(&format!("warning: the proposed bundle version 3 has {edition}")));
     crate::backups::rebuild::serve(&mut cluster, &[0, 2]).await;
     wait_active(&cluster, 2, &third).await;
     cluster.stop(2);
     let refusal = cluster.command_line(downgrade).output().unwrap();
-    assert!(!refusal.status.success() && String::from_utf8_lossy(&refusal.stderr).contains("edition 4"), "{refusal:?}");
+    assert!(!refusal.status.success() && String::from_utf8_lossy(&refusal.stderr).contains(&edition), "{refusal:?}");
     cluster.launch(2, &[]);
     wait_healthy(&cluster).await;
     admins::verify_logs(&cluster, &[&first, &second, &third]).await;

@@ -7,7 +7,7 @@ use crate::harness::sinks::{self, Receiver};
 use crate::harness::states::{LONG_S, restart_ahead, wait_all_connected};
 use crate::harness::wait::wait_until;
 use crate::harness::{programs, released};
-use tally_domain::Reason;
+use tally_domain::{Edition, Reason};
 use tally_node::timings::Task;
 
 const DAY_MS: u64 = 24 * 3_600_000;
@@ -175,7 +175,7 @@ async fn idle_cluster_of_edition_two_is_reminded_and_renews_after_expiry() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn edition_four_is_refused_until_the_released_node_is_updated() {
+async fn newest_edition_is_refused_until_the_released_node_is_updated() {
     let (mut cluster, first) = released::prepare();
 
     (0..3).for_each(|i| cluster.launch(i, &[]));
@@ -185,14 +185,15 @@ async fn edition_four_is_refused_until_the_released_node_is_updated() {
     }
     let knows_editions = async || cluster.at(0).node().await.unwrap().peers.iter().all(|peer| peer.edition.is_some());
     wait_until("node-1 knows the editions of its peers", knows_editions).await;
-    let edit = ("bundle.toml", "edition = 3", "edition = 4\nmax_validity = \"400d\"");
-    let next = first.next_within(2, edit, &[ALICE, BOB], 400 * DAY_MS);
+    let from = format!("edition = {}", released::edition());
+    let to = format!("edition = {}\nmax_validity = \"400d\"", Edition::NEWEST);
+    let next = first.next_within(2, ("bundle.toml", &from, &to), &[ALICE, BOB], 400 * DAY_MS);
     let error = admins::propose(&cluster.at(0), &next).await.unwrap_err();
     let refused = error.refused().unwrap();
     assert_eq!((refused.reason, &*refused.metadata["update_first"]), (Reason::BundleEdition, "node-3"));
     tally_cli_support::bundle::create(&cluster.file("next"), &next.files).unwrap();
     let sign = "tally policy sign next --previous first.bundle --dry-run";
-    expect(&cluster, 1, sign, "node-3 cannot read bundle edition 4");
+    expect(&cluster, 1, sign, &format!("node-3 cannot read bundle edition {}", Edition::NEWEST));
 
     update(&mut cluster, 2).await;
     released::wait_all_updated(&cluster).await;

@@ -70,7 +70,7 @@ async fn replaced_machine_reports_the_ids_from_its_state_sync() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn released_nodes_report_used_ids_and_cannot_rule_out_a_signature() {
+async fn released_nodes_report_used_ids_and_rule_out_a_signature() {
     let mut cluster = released::prepare_unsigned().started().await;
     create_fast(&cluster.at(0)).await;
     wait_key_active(&cluster, 1, "fast").await;
@@ -88,7 +88,7 @@ async fn released_nodes_report_used_ids_and_cannot_rule_out_a_signature() {
     cluster.launch(0, &[]);
     cluster.wait_serving(0).await;
     wait_all_connected(&cluster).await;
-    assert!(warning(&cluster.at(0), &expired, Reason::Expired).await.unwrap().contains("node-2,node-3"));
+    assert_eq!(warning(&cluster.at(0), &expired, Reason::Expired).await, None);
     assert!(cluster.at(0).node().await.unwrap().peers.iter().all(|peer| peer.reachable));
 }
 

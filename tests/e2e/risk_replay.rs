@@ -52,7 +52,7 @@ async fn let_payments_age() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn payees_are_learned_on_every_chain_and_in_bank_files_and_sweeps_are_usual() {
-    let cluster = Cluster::prepare(3).with_edition(4).with_rules(SIGN_ALL);
+    let cluster = Cluster::prepare(3).with_rules(SIGN_ALL);
     for file in ["assets.toml", "networks.toml"] {
         let source = tally_checkout::path("tools/devtools/src/dev").join(file);
         std::fs::copy(source, cluster.file("policy").join(file)).unwrap();

@@ -450,7 +450,10 @@ pub fn bundle_toml(version: u64) -> String {
 
 /// Omits the settings that have their default value, because older releases do not know them.
 pub fn bundle_toml_with(version: u64, edition: Edition, engine: EcdsaEngine) -> String {
-    let edition = if edition == Edition::One { String::new() } else { format!("edition = {edition}\n") };
+    let edition = match edition.number() {
+        1 => String::new(),
+        number => format!("edition = {number}\n"),
+    };
     let engine = if engine == EcdsaEngine::Native { "ecdsa_engine = \"native\"\n" } else { "" };
     format!("version = {version}\n{edition}{engine}")
 }

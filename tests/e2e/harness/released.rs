@@ -29,8 +29,8 @@ pub fn newest() -> &'static str {
 }
 
 /// The newest edition that the last release reads. Each release has added one.
-fn edition() -> usize {
-    VERSIONS.lines().count()
+pub fn edition() -> u32 {
+    VERSIONS.lines().count().try_into().unwrap()
 }
 
 /// The path of a file recorded for a release.
@@ -46,7 +46,7 @@ permit (principal in Group::"operators",
                    Action::"destroy_key"], resource);
 "#;
 
-/// A binary of the last release.
+/// A binary of the last release. Its `tallyd` starts the `hsmd` and the `tally-helper` in the same folder.
 pub fn program(name: &str) -> PathBuf {
     assert!(
         std::env::var_os("TALLY_WITHOUT_RELEASE").is_none(),
@@ -60,7 +60,7 @@ pub fn program(name: &str) -> PathBuf {
 }
 
 /// Prepares three nodes of the release, with its policy unsigned, at its newest edition and with the native ECDSA engine.
-/// Does not start them.
+/// Does not start them. A limit in USD covers the key `hot`, so every asset that this key pays needs a price.
 pub fn prepare_unsigned() -> Cluster {
     let read = |name: &str| std::fs::read_to_string(recorded_path(newest(), "policy").join(name)).unwrap();
     let limits = read("limits.toml");
@@ -72,7 +72,9 @@ pub fn prepare_unsigned() -> Cluster {
     let header = format!("version = 1\nedition = {}\necdsa_engine = \"native\"\n", edition());
     std::fs::write(policy.join("bundle.toml"), header).unwrap();
     std::fs::write(policy.join("policy.cedar"), read("policy.cedar") + KEY_RULES).unwrap();
-    std::fs::write(policy.join("assets.toml"), read("assets.toml")).unwrap();
+    for name in ["assets.toml", "prices.toml"] {
+        std::fs::write(policy.join(name), read(name)).unwrap();
+    }
     cluster.enable_presignatures();
     cluster
 }
@@ -82,6 +84,13 @@ pub fn prepare() -> (Cluster, TestBundle) {
     let cluster = prepare_unsigned();
     let first = admins::sign_first(&cluster, 30 * 24 * 3_600_000);
     (cluster, first)
+}
+
+/// A successor of a bundle of the release, with the newest edition. The release cannot read it.
+pub fn raise_edition(active: &TestBundle) -> TestBundle {
+    let from = format!("edition = {}", edition());
+    let to = format!("edition = {}", Edition::NEWEST);
+    active.next(active.bundle.version() + 1, ("bundle.toml", &from, &to), &[admins::ALICE, admins::BOB])
 }
 
 /// Waits until every node knows that its peers run the current code, and so accepts a bundle of any edition.

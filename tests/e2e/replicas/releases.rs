@@ -52,7 +52,7 @@ async fn replicas_are_upgraded_one_by_one_and_can_be_rolled_back() {
     owner(&cluster, &all, Some(0), 0).await;
     server.wait_until(DB, "SELECT one > 1 AND until > now() + interval '1 minute' FROM tally_owner");
 
-    // The release follows a journal that has a migration, but does not take over again.
+    // The release follows a journal that the current code writes. It can take over, because both have one schema.
     let command = released_tallyd(&all[0]);
     all[0].launch_with(command);
     all[0].wait_for_log("follows 127.0.0.1").await;
@@ -62,7 +62,8 @@ async fn replicas_are_upgraded_one_by_one_and_can_be_rolled_back() {
     all[2].wait_for_log("copy of the store matches the owner's").await;
     all[2].stop();
     all[1].stop();
-    all[0].wait_for_log("has migrated the store").await;
+    owner(&cluster, &all, Some(1), 0).await;
+    sign(&cluster.at(0), message_params("taken over")).await.unwrap();
     all[0].stop();
 
     // The move compares the copy that the release has kept with one that is rebuilt from the database.
