@@ -91,12 +91,12 @@ TYPED_DATA = {
 }
 
 
-def create(cluster: Cluster, only_p256: bool = False) -> dict[str, Any]:
+def create(cluster: Cluster, without_rsa: bool = False) -> dict[str, Any]:
     """Creates the keys, and returns every value by its name. A key's value extends the result of `key create`."""
     values: dict[str, Any] = {name: threshold_key(cluster, name, *spec) for name, spec in THRESHOLD_KEYS.items()}
     # The profile lists node-1 first, so the SDKs have to follow a redirection to the home node.
     for name, (scheme, purpose) in HSM_KEYS.items():
-        if only_p256 and scheme != "ecdsa-p256":
+        if without_rsa and scheme.startswith("rsa"):
             continue
         key = cluster.tally(f"key create {name} --backing hsm --scheme {scheme} --purpose {purpose} --home node-2")
         values[name] = key | {"spki": key["public_key"]}

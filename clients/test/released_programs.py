@@ -41,7 +41,7 @@ def run_release(recorded: Path) -> int:
         "Go": [copy / "go/driver"],
     }
     with Cluster(PROGRAMS, copy, fixtures.RULES, files={"contracts.toml": fixtures.CONTRACTS}) as cluster:
-        values = fixtures.create(cluster, only_p256=True)
+        values = fixtures.create(cluster, without_rsa=True)
         return sum(
             scenarios.run(cluster, values, f"{name} of {version}", command, file=recorded / "scenarios.json")
             for name, command in drivers.items()

@@ -3,6 +3,9 @@
 #[rustfmt::skip]
 #[path = "../../compat/0.3.0/sdk/rust/program.rs"]
 mod rust_0_3;
+#[rustfmt::skip]
+#[path = "../../compat/0.4.0/sdk/rust/program.rs"]
+mod rust_0_4;
 
 use crate::harness::cluster::Cluster;
 use crate::harness::stock;
@@ -12,6 +15,12 @@ use crate::packages::run_script;
 async fn rust_program_of_0_3_runs() {
     let cluster = Cluster::start().await;
     rust_0_3::run(&cluster.dir.path().join("payouts-1/profile.toml")).await.unwrap();
+}
+
+#[tokio::test]
+async fn rust_program_of_0_4_runs() {
+    let cluster = Cluster::start().await;
+    rust_0_4::run(&cluster.file("payouts-1/profile.toml")).await.unwrap();
 }
 
 #[test]
