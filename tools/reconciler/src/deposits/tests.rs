@@ -30,6 +30,14 @@ fn the_id_of_a_credit_depends_only_on_the_chain() {
     }
 }
 
+/// The recordings of releases have no Bitcoin chain, so this pins the ID that 0.4.0 gives.
+#[test]
+fn the_id_of_a_bitcoin_deposit_never_changes() {
+    let address = "bc1qab".into();
+    let deposit = Deposit { chain: "bitcoin".into(), address, output: Some(2), contract: None, ..deposit("01", "a") };
+    assert_eq!(deposit.id(), "9ac9b68d05605749189600c7f700583c18c77aac71bfbe86d321914eb7a29fd5");
+}
+
 #[test]
 fn each_return_to_a_block_is_a_new_event_and_a_rescan_is_none() {
     let db = in_memory();
