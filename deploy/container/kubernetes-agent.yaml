@@ -31,7 +31,7 @@ spec:
         - name: tally-agent
           # This makes it a sidecar, which starts before the service and stops after it.
           restartPolicy: Always
-          image: registry.example/tigertally:0.4.0
+          image: registry.example/tigertally:0.5.0
           command: [/usr/bin/tally, agent, --config, /etc/tally-agent/agent.toml]
           resources: { requests: { cpu: 100m, memory: 128Mi }, limits: { memory: 128Mi } }
           ports: [{ name: monitor, containerPort: 9465 }]

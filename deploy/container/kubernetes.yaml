@@ -47,7 +47,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: tallyd
-          image: registry.example/tigertally:0.4.0
+          image: registry.example/tigertally:0.5.0
           # Only to prepare a new data volume. Remove it again afterwards.
           #args: [--config, /etc/tigertally/node.toml, --new-store]
           # No CPU limit: throttling one signer would delay the signatures of its peers.
@@ -69,7 +69,7 @@ spec:
             - { name: tmp, mountPath: /tmp }
         # cert-manager renews the certificate every 60 days, and the node reads it only on SIGHUP.
         - name: reload
-          image: registry.example/tigertally:0.4.0
+          image: registry.example/tigertally:0.5.0
           command:
             - sh
             - -c

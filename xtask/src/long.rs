@@ -129,7 +129,6 @@ fn storm(root: &Path) -> anyhow::Result<()> {
 }
 
 fn administration(root: &Path) -> anyhow::Result<()> {
-    crate::released::programs(root)?;
     let tests = "administration::(seeds|regressions|known_splits)::";
     cluster_tests(root, tests, "TALLY_ADMINISTRATION_SECONDS", ADMINISTRATION_SECONDS)
 }

@@ -5,7 +5,7 @@ go 1.24.0
 require (
 	github.com/btcsuite/btcd/btcec/v2 v2.3.5
 	github.com/ethereum/go-ethereum v1.17.5
-	tigertally.example/tigertally v0.4.0
+	tigertally.example/tigertally v0.5.0
 )
 
 require (

@@ -96,11 +96,6 @@ pub fn rounds(c: &Connection, previous: &Digest) -> Result<Vec<RoundRow>, StoreE
     })
 }
 
-/// Whether this node has ever answered in a round with repeatable votes.
-pub fn has_repeatable_rounds(c: &Connection) -> Result<bool, StoreError> {
-    Ok(first(c, "SELECT 1 FROM bundle_round WHERE repeatable", [], |_| Ok(()))?.is_some())
-}
-
 fn set_active(c: &Connection, bundle: BundleName, signed: bool) -> Result<(), StoreError> {
     let sql = "INSERT INTO bundle_active (one, version, digest, signed) VALUES (1, ?1, ?2, ?3)
                ON CONFLICT DO UPDATE SET version = ?1, digest = ?2, signed = ?3";

@@ -152,7 +152,10 @@ fn neither_a_replay_in_the_same_group_commit_nor_a_downgrade_escapes_the_mark() 
     let queued = queue_group(&s, batches.map(|writes| WriteBatch { writes, log_entries: vec![] }));
     let errors: Vec<_> = queued.into_iter().map(|commit| wait(commit).err()).collect();
     assert_eq!(errors, [None, None, Some(StoreError::Conflict(Conflict::Forgotten))]);
-    assert!(s.downgrade().unwrap_err().to_string().contains("tombstones have expired"));
+
+    s.downgrade().unwrap();
+    let s = tally_store::SqliteStore::open(&dir.path().join("node.db")).unwrap();
+    assert_eq!(commit(&s, call(wrap(1, day(1)))).err(), Some(StoreError::Conflict(Conflict::Forgotten)));
 }
 
 /// The checker remembers every call, and knows nothing of the mark. The clock jumps in both directions.

@@ -1,4 +1,16 @@
--- Takes a store of schema 29 that has no packed values back to schema 24.
+-- Takes a store of schema 32 that has no packed values back to schema 24.
+DROP TRIGGER tombstone_only_expires;
+CREATE TRIGGER tombstone_is_never_forgotten BEFORE DELETE ON tombstone
+BEGIN SELECT RAISE(ABORT, 'a request ID is never forgotten'); END;
+DROP TABLE expiry_mark;
+DROP TABLE tombstone_expiry;
+DROP TRIGGER expiry_ends_with_intent;
+DROP TRIGGER expiry_ends_with_request;
+DROP TABLE request_expiry;
+
+DROP TABLE kept_key;
+DROP TABLE bundle_round;
+
 DROP TRIGGER log_is_never_cut;
 CREATE TRIGGER log_is_never_cut BEFORE DELETE ON log
 BEGIN SELECT RAISE(ABORT, 'the log is append-only'); END;
