@@ -129,3 +129,33 @@ async fn unrelated_file_is_not_replaced_by_the_list_of_runs() {
     files.assert_refused("no list of runs").await;
     assert_eq!(files.read("out.runs"), "notes");
 }
+
+/// With another ID, an updated program could not resume a half-done import.
+#[test]
+fn every_option_gives_the_import_id_that_0_4_0_gives() {
+    use crate::expiry::Format;
+
+    for (format, expected) in [
+        (Format::Mmyy, "9da9b2d80b02cbf60c17205aadcbcefb"),
+        (Format::Mmyyyy, "e3d128264323ff0c5230ef89af245e08"),
+        (Format::Yymm, "f5ae2a984619a797cf9ca4670b446bff"),
+        (Format::Yyyymm, "766ac2f70628494938b19d6d39af44bc"),
+        (Format::Yyyymmdd, "35708e7bde81a1df6cb9b20425b18bc5"),
+    ] {
+        let options = crate::ColumnOptions {
+            number_column: Some("1".into()),
+            subject_column: Some("2".into()),
+            expiry_column: Some("3".into()),
+            month_column: Some("4".into()),
+            year_column: Some("5".into()),
+            holder_column: Some("6".into()),
+            transaction_id_column: Some("7".into()),
+            transaction_link_id_column: Some("8".into()),
+            card_id_column: Some("9".into()),
+            ignore_column: vec!["10".into()],
+            expiry_format: Some(format),
+        };
+        let id = crate::import_id(&crate::KeyName::parse("cards").unwrap(), &crate::Digest([7; 32]), &options);
+        assert_eq!(id.unwrap().to_string(), expected);
+    }
+}
