@@ -29,25 +29,35 @@ pub fn create(root: &Path, packages: &[String]) -> anyhow::Result<TempDir> {
     let folder = TempDir::with_prefix("tally-path-")?;
     fs::set_permissions(&folder, Permissions::from_mode(0o755))?;
 
+    let folders = search_folders(root)?;
     for name in names {
         // Debian keeps most of PostgreSQL's programs outside the PATH, where the tests find them.
-        let Some(program) = find(root, name)? else { continue };
+        let Some(program) = find(root, &folders, name)? else { continue };
         symlink(program, folder.path().join(name)).with_context(|| format!("cannot create a link to {name}"))?;
     }
     Ok(folder)
 }
 
-fn find(root: &Path, name: &str) -> anyhow::Result<Option<PathBuf>> {
+fn search_folders(root: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    // The toolchain comes first, because the stand-ins of rustup put their whole folder back on the PATH.
+    let sysroot = output(root, Command::new("rustc").args(["--print", "sysroot"]))?;
+    let mut folders = vec![Path::new(sysroot.trim_end()).join("bin")];
+
+    // The stand-ins of ccache look for the real compiler on the PATH.
+    let path = std::env::var_os("PATH").context("PATH is not set")?;
+    let others = std::env::split_paths(&path).filter(|folder| !folder.iter().any(|part| part == "ccache"));
+    folders.extend(others.map(|folder| root.join(folder)));
+    Ok(folders)
+}
+
+fn find(root: &Path, folders: &[PathBuf], name: &str) -> anyhow::Result<Option<PathBuf>> {
     // A version manager starts Python through a script, which needs the ordinary PATH.
     if name == "python3" {
         let program = output(root, Command::new(name).args(["-c", "import sys; print(sys.executable)"]))?;
         return Ok(Some(program.trim_end().into()));
     }
 
-    let path = std::env::var_os("PATH").context("PATH is not set")?;
-    // The stand-ins of ccache look for the real compiler on the PATH.
-    let folders = std::env::split_paths(&path).filter(|folder| !folder.iter().any(|part| part == "ccache"));
-    Ok(folders.map(|folder| root.join(folder).join(name)).find(|file| is_executable(file)))
+    Ok(folders.iter().map(|folder| folder.join(name)).find(|file| is_executable(file)))
 }
 
 fn is_executable(file: &Path) -> bool {
