@@ -1,8 +1,8 @@
 //! Records a commit as a release: writes `tests/compat/<version>/`, with which the tests of every later commit compare,
 //! and starts the next version. The procedure is in `docs/reference/compatibility.md`.
 //!
-//! The release's own code writes all recorded data. The checkout only has the tests that drive its programs. Every step
-//! can be repeated until the result is committed.
+//! The release's own programs write all recorded data. The checkout has the tests that configure them and sign
+//! requests for them. Every step can be repeated until the result is committed.
 
 mod folder;
 mod next_version;
