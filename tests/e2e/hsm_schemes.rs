@@ -1,7 +1,6 @@
 //! Keys that clients of 0.3.0 cannot read do not break their lists. `clients/test/keys.py` checks the signatures.
 
 use crate::harness::cluster::{Cluster, TENANT};
-use crate::harness::recorded::replace;
 use crate::harness::released::program;
 use crate::harness::requests::key;
 use crate::harness::wait::wait_until;
@@ -56,11 +55,7 @@ async fn older_clients_get_only_readable_results(cluster: &Cluster, count: usize
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lists_show_newer_schemes_only_to_clients_that_know_them() {
-    let (cluster, first) = admins::prepare();
-    // On a busy machine, generating an RSA key can hold up SoftHSM's other calls for longer than the default timeout.
-    replace(&cluster.file("node-1/node.toml"), "[hsm]\n", "[hsm]\ntimeout = \"60s\"\n");
-    let cluster = cluster.started().await;
-
+    let (cluster, first) = admins::start().await;
     std::fs::write(cluster.file("text"), "hello").unwrap();
     for name in KEYS {
         cluster.run_json(0, &format!("tally key create {name} --backing hsm --home node-1 --scheme {name}"));
