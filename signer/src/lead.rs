@@ -22,7 +22,7 @@ mod voters;
 
 pub use assemble::signer_set;
 pub use host::{Audience, LeaderHost};
-pub use inquiry::Inquiry;
+pub use inquiry::{Inquiry, needs_warning};
 pub use voters::{NoVote, read_vote};
 
 use crate::admit;

@@ -104,6 +104,22 @@ fn is_temporary(reason: Reason) -> bool {
     )
 }
 
+/// Whether the reason's message advises another request, and nodes can give it for one that they once accepted.
+fn advises_another_request(reason: Reason) -> bool {
+    matches!(
+        reason,
+        Reason::PolicyDenied
+            | Reason::StatementMissing
+            | Reason::VelocityLimit
+            | Reason::TxOpaque
+            | Reason::TxUnsafe
+            | Reason::FeeTooHigh
+            | Reason::ChainMismatch
+            | Reason::ValidityTooLong
+            | Reason::KeyRetired
+    )
+}
+
 /// A denial or other error that a node returned with a reason code.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refused {
@@ -121,13 +137,20 @@ pub struct Refused {
 }
 
 impl Refused {
-    /// Describes the problem and how to resolve it.
+    /// Describes the problem and how to resolve it. It does not advise changing a request that may be signed.
     pub fn sentence(&self) -> &'static str {
         if self.reason == Reason::RequestNotFound && self.metadata.contains_key(ANSWERED_KEY) {
             return "Every node of the profile has answered, and none has a request with that ID for this tenant. Check \
                     the ID and the tenant.";
         }
-        ExactReason::of(self.reason, &self.metadata).map_or(self.reason.sentence(), ExactReason::sentence)
+
+        let message =
+            ExactReason::of(self.reason, &self.metadata).map_or(self.reason.sentence(), ExactReason::sentence);
+        if self.metadata.contains_key(Refusal::MAY_BE_SIGNED_KEY) && advises_another_request(self.reason) {
+            // The first sentence states the problem, and the others give advice.
+            return message.split_inclusive(". ").next().map_or(message, str::trim_end);
+        }
+        message
     }
 
     /// The reason code as text, even if [`Reason`] has no variant for it or this version does not know it.
@@ -136,7 +159,7 @@ impl Refused {
     }
 
     /// Whether the refusal comes from a limit that skips requests with [`crate::RequestParams::ask_approval`]. Rules and
-    /// other limits may still deny such a request.
+    /// other limits may still deny such a request. Send it only after cancelling the refused one has succeeded.
     pub fn may_ask_approval(&self) -> bool {
         self.reason == Reason::VelocityLimit && self.metadata.contains_key(Refusal::UNLESS_APPROVAL_ASKED_KEY)
     }

@@ -134,12 +134,17 @@ async fn store(
     }
 }
 
-/// Adds the warning to a denial. The message of a conflict already has one.
+/// Whether a refusal must warn if its request may be signed. The message of a conflict already has a warning.
+pub fn needs_warning(refusal: &Refusal) -> bool {
+    is_denial(refusal) && refusal.reason != Reason::RequestIdConflict
+}
+
+/// Adds the warning to a denial.
 pub(super) fn with_doubt(refusal: Refusal, doubt: Option<String>) -> Refusal {
-    let needs_warning = is_denial(&refusal) && refusal.reason != Reason::RequestIdConflict;
-    let Some(doubt) = doubt.filter(|_| needs_warning) else { return refusal };
+    let Some(doubt) = doubt.filter(|_| needs_warning(&refusal)) else { return refusal };
     let warning = format!(
-        "The request may have been signed: {doubt}. Use a new request ID only after cancelling it has succeeded."
+        "The request may have been signed, or may still be: {doubt}. Use a new request ID only after cancelling it \
+         has succeeded."
     );
     refusal.with(Refusal::MAY_BE_SIGNED_KEY, warning)
 }

@@ -11,7 +11,7 @@ use tally_ports::store::{AttemptState, Tombstone};
 pub enum Outcome {
     /// The encoded result of this intent. The leader verifies it.
     Signed(Vec<u8>),
-    /// A signature may exist under the request ID, for this intent or another.
+    /// A signature may exist under the request ID, for this intent or another, or the request is still pending.
     MayBeSigned,
     /// The node has taken part in no signature under the request ID.
     NotSigned,

@@ -379,10 +379,9 @@ impl Cluster {
         };
         let notice = match error.refused() {
             Some(refused) => {
-                let causes =
-                    ["rule", "condition", "limit", "rejected_by", "detail", "clock", "may_be_signed"].into_iter();
+                let causes = ["rule", "condition", "limit", "rejected_by", "detail", "clock"].into_iter();
                 let causes = causes.filter_map(|name| Some(format!(" ({name}: {})", refused.metadata.get(name)?)));
-                // The nodes' sentences add advice on request IDs, which the sender manages itself.
+                // The nodes' sentences and warnings add advice on request IDs, which the sender manages itself.
                 let sentence = match refused.reason {
                     Reason::Rejected => "An approver has rejected the payment.",
                     Reason::Cancelled => "The payment's request has been cancelled.",

@@ -263,6 +263,11 @@ impl Slot {
         let refusal = self.pace.refusal.as_ref().map(|refusal| refusal.notice.clone());
         let obstacle = refusal.or_else(|| self.pace.notice.clone()).or(earlier);
         let cause = progress.ending.as_ref().and_then(|ending| ending.notice.clone());
+        // A denial may advise a changed request, which is safe only once the nonce is used for good.
+        let cause = cause.map(|cause| {
+            let warning = "The payment can still be made, so do not pay under a new ID before its state is final.";
+            Notice::new(&cause.reason, format!("{} {warning}", cause.detail))
+        });
         let is_making_way =
             progress.has_lacked_budget && progress.ending.is_none() && progress.state == State::Stopping;
         let cause = cause.or_else(|| is_making_way.then(Notice::awaits_budget));

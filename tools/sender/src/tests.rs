@@ -4,7 +4,7 @@ use crate::config::Config;
 use crate::fees::{Fees, Market, gas_limit, generous_gas_limit, price_cap};
 use crate::mark::Mark;
 use crate::outbox::Outbox;
-use crate::payment::{Ending, Order, Payment, Progress, State, Terms, Transfer, parse_amount};
+use crate::payment::{Ending, Notice, Order, Payment, Progress, State, Terms, Transfer, parse_amount};
 use crate::refusal::{Cause, Refusal, is_already_known, is_failed_execution};
 use crate::slot::{Draft, Executed, Inclusion, Origin, Place, Signature, Slot, Usage, Version};
 use crate::text::Text;
@@ -178,6 +178,16 @@ fn mined_filler_does_not_show_the_payment_as_mined() {
         slot.describe(&mut payment);
         assert_eq!(payment.progress.state, state);
     }
+}
+
+#[test]
+fn denied_payment_warns_of_a_new_id_until_it_is_final() {
+    let ending = Notice::new("POLICY_DENIED", "Change the request.").ending(State::Refused);
+    let mut payment = payment(1);
+    payment.progress.ending = Some(ending.clone());
+    slot(None, &[(Some(1), None)]).describe(&mut payment);
+    assert!(payment.progress.notice.unwrap().detail.contains("do not pay under a new ID"));
+    assert_eq!(payment.progress.ending, Some(ending));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Signs for a client. `tally_signer::lead` and `tally_signer::member` make the choices; `host` carries out their
 //! effects, `drive` runs a session, `join` answers another node that leads, and `presign` computes presignatures.
 
+mod advice;
 pub mod approved;
 mod checks;
 pub mod drive;
@@ -20,7 +21,6 @@ use crate::features::bundle::BundleContext;
 use crate::features::heartbeat::HeartbeatContext;
 use crate::features::shares::SharesContext;
 use crate::net::load::Load;
-use crate::pipeline::limits::suggest_asking;
 use crate::pipeline::request::{decisions, offload_if};
 use crate::pipeline::state::Pipeline;
 use crate::state::extends;
@@ -116,8 +116,10 @@ pub async fn sign(
     jwt_signing_input: &[u8],
 ) -> Result<Vec<u8>, Refusal> {
     let (verified, origin) = decisions::verify_intent(ctx, caller, envelope).await?;
+    let tenant = verified.intent().tenant.clone();
+    let request = verified.intent().request_id;
     let signed = sign_verified(ctx, verified, origin, jwt_signing_input).await;
-    signed.map_err(|refusal| suggest_asking(&ctx.bundle(), refusal))
+    signed.map_err(|refusal| advice::advise(ctx, &tenant, request, refusal))
 }
 
 /// Signs a request whose intent is verified. Called by [`sign`], or without the client once the request is approved.

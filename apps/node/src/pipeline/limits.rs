@@ -95,19 +95,6 @@ pub fn refuse_exhausted(
     buckets::exhausted_refusal(ctx, claimant, charges, exhausted, now())
 }
 
-/// Tells the client if the limit that has refused its signature skips requests that ask for approval. Asking takes a
-/// second request, so it is not suggested while the first may have been signed.
-pub fn suggest_asking(bundle: &Bundle, mut refusal: Refusal) -> Refusal {
-    let limit = bundle.limits().iter().find(|limit| refusal.limit() == Some(&limit.id));
-    let may_be_signed = refusal.metadata.contains_key(Refusal::MAY_BE_SIGNED_KEY);
-    if may_be_signed || !limit.is_some_and(|limit| limit.scope.unless_approval_asked) {
-        return refusal;
-    }
-    let advice = "this limit does not count a new request that asks for approval (--ask-approval)";
-    let hint = refusal.metadata.remove("hint").map_or_else(|| advice.into(), |others| format!("{others}; {advice}"));
-    refusal.with("hint", hint).with(Refusal::UNLESS_APPROVAL_ASKED_KEY, "true")
-}
-
 /// Returns the existing reservations that conflict with those proposed for a home node's work.
 ///
 /// # Errors

@@ -99,7 +99,7 @@ impl Batch {
 
 /// Each further item would wait for the SDK's retries.
 fn not_sent() -> Problem {
-    let detail = "The item was not sent, because the nodes failed on an earlier one. Repeat the failed items.";
+    let detail = "The item was not sent, because the nodes failed on an earlier one. Repeat this item.";
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, "NODES_UNAVAILABLE", detail)
 }
 

@@ -27,6 +27,10 @@ const LIMIT_EXCEEDED: i32 = -32005;
 /// Code of EIP-1193.
 const UNAUTHORIZED: i32 = 4100;
 
+/// The reasons' messages advise a retry with the same request ID, which a JSON-RPC caller cannot choose.
+const REPEAT_WARNING: &str = "The request may still be signed, and repeating this JSON-RPC call makes a second \
+     request. Keep the same nonce, unless `tally request cancel` has succeeded for `data.requestId`.";
+
 /// The reason a call failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RpcError {
@@ -87,7 +91,16 @@ impl RpcError {
             "metadata": info.map(|info| info.metadata).unwrap_or_default(),
             "retryAfterMs": reply::retry_after_ms(&status),
         });
-        Self { reason: refusal.reason, code, message: status.message().to_owned(), data }
+
+        // Libraries often show only the message.
+        let may_be_signed = matches!(code, UNAVAILABLE | INTERNAL_ERROR)
+            || refusal.reason == Reason::ApprovalsRequired
+            || refusal.metadata.contains_key(Refusal::MAY_BE_SIGNED_KEY);
+        let message = match request {
+            Some(_) if may_be_signed => format!("{} {REPEAT_WARNING}", status.message()),
+            _ => status.message().to_owned(),
+        };
+        Self { reason: refusal.reason, code, message, data }
     }
 
     /// The reason's code, for metrics.
@@ -124,11 +137,24 @@ mod tests {
     use super::*;
 
     #[test]
+    fn message_warns_of_repeating_a_call_whose_request_may_be_signed() {
+        let id = Some(RequestId([7; 16]));
+        let warns = |refusal: Refusal, id| RpcError::refusal(&refusal, id).message.ends_with(REPEAT_WARNING);
+        for reason in [Reason::ApprovalsRequired, Reason::Deadline, Reason::InDoubt] {
+            assert!(warns(reason.into(), id), "{reason:?}");
+        }
+        assert!(warns(Refusal::new(Reason::Frozen).with(Refusal::MAY_BE_SIGNED_KEY, "yes"), id));
+        assert!(!warns(Reason::PolicyDenied.into(), id));
+        assert!(!warns(Reason::Deadline.into(), None));
+    }
+
+    #[test]
     fn s_7_1_every_reason_maps_to_a_json_rpc_error_that_names_it() {
         for reason in Reason::ALL {
             let id = RequestId([7; 16]);
             let error = RpcError::refusal(&Refusal::new(*reason).with("rule", "night"), Some(id)).to_json();
-            assert_eq!(error["message"], reason.sentence());
+            let message = error["message"].as_str().unwrap();
+            assert_eq!(message.trim_end_matches(REPEAT_WARNING).trim_end(), reason.sentence());
             assert_eq!(error["data"]["reason"], reason.as_str());
             assert_eq!(error["data"]["requestId"], "07".repeat(16));
             assert_eq!(error["data"]["metadata"]["rule"], "night");

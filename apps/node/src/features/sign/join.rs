@@ -5,6 +5,7 @@
 //! `out_of_stock` means that the presignature is missing, and `leaf` is the sender's signed audit log position. The
 //! transport adds it to the responses of `net::links::rpc`.
 
+use super::advice::may_be_pending;
 use super::drive::drive_signature;
 use super::host::NodeHost;
 use super::messages;
@@ -24,7 +25,7 @@ use tally_proto::v1;
 use tally_signer::admit;
 use tally_signer::direct::PartialExchange;
 use tally_signer::host::Host as _;
-use tally_signer::member::{self, ExchangedPartial, JoinedSession, Proposal, ProposalResponse, VoteOutcome};
+use tally_signer::member::{self, ExchangedPartial, JoinedSession, Outcome, Proposal, ProposalResponse, VoteOutcome};
 use tracing::Instrument as _;
 
 /// Answers a proposal to sign: joins, returns the result if there is one already, or refuses.
@@ -182,5 +183,12 @@ pub fn read_outcome(
     let verified = admit::verify_intent(&ctx.bundle(), wire::envelope_from_proto(request.intent)?)?;
     // The results of other requests, such as forwards, stay at their home node.
     ctx.keys.get(&verified.intent().key).ok_or(Reason::KeyNotFound)?;
-    member::outcome(&NodeHost::new(ctx), &verified, Epoch(request.epoch)).map(messages::outcome_to_proto)
+
+    // This is read first, because storing a result ends the pending state.
+    let is_pending = may_be_pending(ctx, &verified.intent().tenant, verified.intent().request_id);
+    let outcome = match member::outcome(&NodeHost::new(ctx), &verified, Epoch(request.epoch))? {
+        Outcome::NotSigned | Outcome::Unknown if is_pending => Outcome::MayBeSigned,
+        outcome => outcome,
+    };
+    Ok(messages::outcome_to_proto(outcome))
 }

@@ -44,7 +44,7 @@ pub enum Cause {
 }
 
 impl Refusal {
-    /// The metadata entry with which a denial warns that other nodes may have signed the request.
+    /// The metadata entry with which a denial warns that the request may have been signed, or may still be.
     pub const MAY_BE_SIGNED_KEY: &'static str = "may_be_signed";
 
     /// The metadata entry of a denial by a limit that skips requests that ask for approval.
