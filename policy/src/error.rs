@@ -1,10 +1,12 @@
 //! Bundle errors, each with a location, a cause and a remedy.
 
 mod coverage;
+mod lockout;
 mod problem;
 mod verify;
 
 pub use coverage::CoverageGap;
+pub use lockout::Lockout;
 pub use problem::Problem;
 pub use verify::BundleVerifyError;
 

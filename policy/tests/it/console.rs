@@ -14,9 +14,9 @@ use tally_policy::{
 };
 use tally_policy_tools::Edit;
 
-const CONSOLE_URLS: [&str; 2] = ["https://one.tally.example", "https://two.tally.example:8443"];
+pub const CONSOLE_URLS: [&str; 2] = ["https://one.tally.example", "https://two.tally.example:8443"];
 
-fn enrolled(user: &str, seed: u8) -> EnrolledPasskey {
+pub fn enrolled(user: &str, seed: u8) -> EnrolledPasskey {
     let party = Arc::new(RelyingParty { id: String::new(), consoles: Default::default(), consoles_needed: 1 });
     let passkey = Passkey {
         id: vec![seed],
@@ -58,7 +58,7 @@ fn edited(path: &str, from: &str, to: &str) -> Files {
     files
 }
 
-fn passkey_signature(seed: u8, digest: Digest, urls: &[&str]) -> Signature {
+pub fn passkey_signature(seed: u8, digest: Digest, urls: &[&str]) -> Signature {
     let assertions = urls.iter().map(|url| Assertion::simulated(&key(seed), "tally.example", url, digest.as_bytes()));
     let signature = PasskeySignature { assertions: assertions.collect(), batch: Vec::new() }.encode_to_vec();
     Signature { key_id: enrolled("any", seed).passkey.to_string(), signature }

@@ -20,6 +20,6 @@ pub use audience::Audiences;
 pub use cases::{Case, CaseReport, UntestedThreshold, untested_thresholds};
 pub use edit::Edit;
 pub use example::EXAMPLE;
-pub use review::{Review, source_warnings};
+pub use review::{ADMINS_NEED_EVERY_CONSOLE, Review, source_warnings};
 pub use roster::{earlier_entry, with_nodes, with_nodes_and_voting};
 pub use split::{BundlePair, BundleSource, DeferredChange, Split, deferred_changes, interruptions, split};

@@ -20,6 +20,13 @@ const NOBODY_CAN_UNFREEZE: Text = coded!(
      with approvals that it can get"
 );
 
+/// The warning for [`Bundle::admins_need_every_console`]. It fails no review, so that it never delays a revocation.
+pub const ADMINS_NEED_EVERY_CONSOLE: Text = coded!(
+    "review.no_spare_console",
+    "the loss of one console or its node would stop the admins from changing the policy, even to replace that node; \
+     add another console to console.toml"
+);
+
 /// What an admin should know about a bundle before signing it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Review {
@@ -37,6 +44,7 @@ impl Review {
         let cases = Case::load_all(bundle, files).map(|cases| cases.iter().map(|case| case.run(bundle)).collect());
         let nobody_can_unfreeze = is_possible(bundle, "freeze") && !is_possible(bundle, "unfreeze");
         let mut warnings = Vec::from_iter(nobody_can_unfreeze.then_some(NOBODY_CAN_UNFREEZE));
+        warnings.extend(bundle.admins_need_every_console().then_some(ADMINS_NEED_EVERY_CONSOLE));
         warnings.extend(advice::warnings(bundle, files));
         warnings.extend(editions::defects(bundle));
         Self { cases, warnings, nobody_can_unfreeze }

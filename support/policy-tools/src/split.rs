@@ -190,6 +190,9 @@ impl Search<'_> {
             )
         })?;
         bundle.check_size(&files, None).map_err(|error| error.text())?;
+        bundle
+            .check_admins_can_sign(Some(self.active.bundle))
+            .map_err(|_| coded!("split.lockout", "without the other changes, it would lock the admins out"))?;
         match changes(self.active.bundle, &bundle).iter().find(|change| change.direction == Direction::Permissive) {
             Some(change) => Err(coded!("split.permissive", "without the other changes, it is permissive: {change}")),
             None => Ok((files, bundle)),

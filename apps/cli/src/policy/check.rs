@@ -1,6 +1,6 @@
 //! `tally policy check`: loads a bundle's directory as a node would, summarizes it, and warns about likely mistakes.
 
-use super::review;
+use super::{lockout, review};
 use serde_json::json;
 use std::path::Path;
 use tally_cli_support::bundle;
@@ -12,6 +12,7 @@ use tally_policy_tools::Review;
 pub fn run(dir: &Path) -> anyhow::Result<CommandOutput> {
     let files = bundle::files(dir)?;
     let bundle = bundle::load(dir, &files)?;
+    lockout::check_draft(dir, &bundle).map_err(|e| anyhow::anyhow!("{}: {e}", dir.display()))?;
     let size = bundle.check_size(&files, None).map_err(|e| anyhow::anyhow!("{}: {e}", dir.display()))?;
     let size_max = signed_bundle_max_bytes(bundle.edition());
     let review = Review::new(&bundle, &files);

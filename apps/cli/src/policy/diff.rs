@@ -59,7 +59,8 @@ pub fn describe(old: &Bundle, new: &Bundle) -> (Vec<String>, Value) {
              time"
         ),
     };
-    let (headline, (plan, nodes_json)) = match new.check_engine_follows(old).and_then(|()| node_change(old, new)) {
+    let follows = new.check_engine_follows(old).and_then(|()| new.check_admins_can_sign(Some(old)));
+    let (headline, (plan, nodes_json)) = match follows.and_then(|()| node_change(old, new)) {
         Ok(change) if change.is_empty() => (headline, (Vec::new(), Value::Null)),
         Ok(change) => {
             let headline = "the cluster's nodes change: the bundle takes effect without a time lock, once the \
@@ -67,7 +68,7 @@ pub fn describe(old: &Bundle, new: &Bundle) -> (Vec<String>, Value) {
             (headline.to_owned(), nodes::plan(old.roster(), new.roster(), &change))
         }
         Err(why) => {
-            let details = (vec![field("nodes refuse it", &why)], json!({ "refused": why.to_string() }));
+            let details = (vec![field("refused", &why)], json!({ "refused": why.to_string() }));
             ("the bundle cannot take effect".to_owned(), details)
         }
     };

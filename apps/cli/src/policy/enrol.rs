@@ -2,7 +2,7 @@
 //! existing roster text is preserved, including comments.
 
 use super::init::FIRST_HEADER;
-use super::{fetch, steps};
+use super::{fetch, lockout, steps};
 use crate::enrolment::{Enrolment, Entry};
 use serde::Deserialize;
 use serde_json::json;
@@ -12,6 +12,7 @@ use tally_cli_support::output::{CommandOutput, UsageError, field};
 use tally_cli_support::{bundle, disk, input, keyfile};
 use tally_domain::dsse::VerifyingKey;
 use tally_policy::Files;
+use tally_policy_tools::ADMINS_NEED_EVERY_CONSOLE;
 use toml::{Spanned, Value};
 
 const ROSTER: &str = "roster.toml";
@@ -131,6 +132,8 @@ impl Enrol {
         lines.extend(self.admins.iter().map(|(name, key)| format!("admin {name}\n{}", field("key", key))));
         files.insert(ROSTER.into(), text.clone().into_bytes());
         let loaded = bundle::load(&self.dir, &files).map_err(|e| UsageError(format!("nothing was written: {e}")))?;
+        lockout::check_draft(&self.dir, &loaded).map_err(|e| UsageError(format!("nothing was written: {e}")))?;
+        lines.extend(loaded.admins_need_every_console().then(|| field("warning", ADMINS_NEED_EVERY_CONSOLE)));
         match (self.dry_run, is_new) {
             (true, _) => lines.push("dry run: nothing was written".into()),
             (false, true) => bundle::create(&self.dir, &files)?,

@@ -19,6 +19,7 @@ use tally_domain::quorum::{
 use tally_domain::roster::{Roster, RosterNode};
 use tally_domain::{KeyName, NodeName};
 use tally_policy::{BundleVerifyError, node_change};
+use tally_policy_tools::ADMINS_NEED_EVERY_CONSOLE;
 
 /// `tally policy nodes`
 #[derive(Debug, clap::Args)]
@@ -81,6 +82,7 @@ impl Nodes {
         let files = edit_files(files, version, &self.nodes(old.roster())?, voting, &self.key_lost)
             .map_err(|e| nothing_written_error(&e))?;
         let new = bundle::load(&self.dir, &files).map_err(|e| nothing_written_error(&e))?;
+        new.check_admins_can_sign(Some(&old)).map_err(|e| nothing_written_error(&e))?;
         let (mut lines, diff) = match node_change(&old, &new) {
             Err(BundleVerifyError::Nodes(BadRosterChange::TooFewStay { .. })) if self.rebuild => {
                 check_all_can_vote(new.roster()).map_err(|why| nothing_written_error(&why))?;
@@ -99,6 +101,7 @@ impl Nodes {
             }
             Ok(_) => diff::describe(&old, &new),
         };
+        lines.extend(new.admins_need_every_console().then(|| field("warning", ADMINS_NEED_EVERY_CONSOLE)));
         if self.dry_run {
             lines.push("dry run: nothing was written".into());
         } else {

@@ -90,7 +90,7 @@ pub(super) fn propose_command(first: &Path, second: &Path) -> String {
 /// `tally policy propose FIRST SECOND`. It is safe to repeat.
 pub async fn propose(profile: &ProfileArg, first: &Path, second: &Path) -> anyhow::Result<CommandOutput> {
     let predecessor = read::load(first)?.bundle;
-    read::signed(second)?.verify(Trust::SuccessorOf(&predecessor), clock::now()).map_err(|error| {
+    let successor = read::signed(second)?.verify(Trust::SuccessorOf(&predecessor), clock::now()).map_err(|error| {
         let first = shell_quote(first);
         let second = shell_quote(second);
         UsageError(format!(
@@ -98,6 +98,9 @@ pub async fn propose(profile: &ProfileArg, first: &Path, second: &Path) -> anyho
              bundle first. You can also propose it alone now, and the other one later"
         ))
     })?;
+    successor
+        .check_admins_can_sign(Some(&predecessor))
+        .map_err(|error| UsageError(format!("nothing was proposed: {}: {error}", shell_quote(second))))?;
     let output = live::propose(profile, first).await?;
     // Proposing also succeeds if the first bundle is time-locked.
     let is_pending = profile.client()?.policy().await.is_ok_and(|active| active.version < predecessor.version());

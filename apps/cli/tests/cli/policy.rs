@@ -440,3 +440,51 @@ fn prices_are_shown_with_the_limits_that_depend_on_them() {
     let shown = TestEnv::with_cluster(Stub::Exits).tally(&["policy", "show", example.to_str().unwrap()]).stdout;
     assert!(shown.contains("ETH = \"3_000\""), "{shown}");
 }
+
+/// Gives the development cluster's admins only passkeys, which must sign at two of three consoles.
+fn use_only_passkeys(world: &TestEnv) {
+    use base64::Engine as _;
+    let encode = |bytes: &[u8]| base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(bytes);
+
+    let roster = std::fs::read_to_string(world.path("d/policy/roster.toml")).unwrap();
+    let mut roster = roster.split("[[admin]]").next().unwrap().to_owned();
+    let mut groups = std::fs::read_to_string(world.path("d/policy/groups.toml")).unwrap_or_default();
+    let mut console = "rp_id = \"tally.example\"\npages_needed = 2\n[pages]\n".to_owned();
+    console.extend([1, 4, 5].map(|n| format!("node-{n} = \"https://node-{n}.tally.example\"\n")));
+    for (name, seed) in [("yan", 101), ("zoe", 102)] {
+        let key = tally_domain::dsse::SigningKey::ed25519(&[seed; 32]).verifying_key();
+        let key = encode(tally_domain::passkey::CredentialKey::from(key).spki());
+        let id = encode(&[seed]);
+        roster += &format!("[[admin]]\nname = '{name}'\nkeys = []\n");
+        groups += &format!("\n[[person]]\nname = '{name}'\nkeys = []\n");
+        console += &format!(
+            "[[passkey]]\nperson = '{name}'\nadmin = true\nlabel = 'phone'\nsynced = true\nid = '{id}'\nkey = '{key}'\n"
+        );
+    }
+
+    for (file, text) in [("roster.toml", roster), ("groups.toml", groups), ("console.toml", console)] {
+        std::fs::write(world.path("d/policy").join(file), text).unwrap();
+    }
+}
+
+#[test]
+fn commands_warn_of_the_last_spare_console_and_refuse_to_lock_the_admins_out() {
+    let world = TestEnv::with_cluster(Stub::Exits);
+    use_only_passkeys(&world);
+    let assert_refused = |args: &[&str], code| {
+        let refused = world.tally(&[&["policy"], args].concat());
+        assert!(refused.code == code && refused.stderr.contains("lock the admins out"), "{args:?}: {}", refused.stderr);
+    };
+
+    let removed = world.tally(&["policy", "nodes", "d/policy", "--remove", "node-5", "--dry-run"]);
+    assert!(removed.code == 0 && removed.stdout.contains("the loss of one console"), "{}", removed.stderr);
+
+    replace(&world, "d/policy/console.toml", "node-4 =", "node-8 =");
+    assert!(warnings(&world, "d/policy").concat().contains("the loss of one console"));
+    assert_refused(&["nodes", "d/policy", "--remove", "node-5"], 2);
+
+    replace(&world, "d/policy/console.toml", "node-5 =", "node-9 =");
+    assert_refused(&["check", "d/policy"], 1);
+    assert_refused(&["enrol", "d/policy", "--admins-needed", "1"], 2);
+    assert_refused(&["sign", "d/policy", "--ignore-review", "--key", "erin", "--out", "next.bundle"], 1);
+}

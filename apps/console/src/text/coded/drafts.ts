@@ -5,6 +5,8 @@ import type { Translations } from "../../coded/translate.js";
 export const drafts: Translations = {
   "review.no_unfreeze":
     "无人能够解冻：冻结将一直持续，直到更正此问题的策略包度过时间锁；请允许某个客户端执行 `unfreeze`，并确保它能获得所需的审批",
+  "review.no_spare_console":
+    "只要失去一个控制台或其节点，管理员就无法更改策略，连替换该节点也做不到；请在 `console.toml` 中再添加一个控制台",
   "review.no_permit": "没有任何允许规则：所有请求都将被拒绝",
   "review.unbounded_fee":
     "允许规则 {id:code} 未限制手续费（`context.tx.fee`）：除非有禁止规则加以限制，否则密钥的资金可能全部耗在手续费上",
@@ -49,6 +51,7 @@ export const drafts: Translations = {
   "split.protection": "收回冻结权或否决权始终受时间锁约束",
   "split.unproven": "节点无法确认它只会收紧策略；新增禁止规则则无需等待时间锁",
   "split.invalid": "若不含放宽类变更，{file} 将无效：{problem:english}",
+  "split.lockout": "若没有其他更改，它将使管理员无法再更改策略",
   "split.permissive": "若不含其他变更，它属于放宽类变更：{change}",
   "split.waits": "{change}；但以下变更仍须等待：{later:clauses}",
   "split.no_approvals": "{client} 的请求无法获得规则 {rule} 所需的批准",

@@ -80,6 +80,7 @@ impl LoadedDraft {
         let bundle = signed.verify(Trust::PreviouslyVerified(signed.digest()), now())?;
         let files = signed.files()?;
         bundle.check_engine_follows(previous)?;
+        bundle.check_admins_can_sign(Some(previous))?;
         bundle.check_size(&files, Some(previous))?;
         Ok(Self { signed, bundle, files })
     }
