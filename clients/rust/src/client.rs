@@ -246,7 +246,9 @@ impl Client {
     /// # Errors
     /// [`ClientError`].
     pub async fn keys(&self) -> Result<Vec<KeyInfo>, ClientError> {
-        let send = |c, r: v1::ListKeysRequest| async move { KeyServiceClient::new(c).list_keys(r).await };
+        let send = |c, r: v1::ListKeysRequest| async move {
+            KeyServiceClient::new(c).max_decoding_message_size(response::LIST_MAX_BYTES).list_keys(r).await
+        };
         let read = |r: v1::ListKeysResponse| r.keys.into_iter().map(|k| response::key(Some(k))).collect();
         self.signers().call(READ, v1::ListKeysRequest::default(), send, read).await
     }

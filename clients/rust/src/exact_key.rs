@@ -118,7 +118,9 @@ impl Client {
     /// # Errors
     /// [`ClientError`].
     pub async fn exact_keys(&self) -> Result<Vec<ExactKeyDetails>, ClientError> {
-        let send = |c, r: v1::ListKeysRequest| async move { KeyServiceClient::new(c).list_keys(r).await };
+        let send = |c, r: v1::ListKeysRequest| async move {
+            KeyServiceClient::new(c).max_decoding_message_size(response::LIST_MAX_BYTES).list_keys(r).await
+        };
         let read = |r: v1::ListKeysResponse| r.keys.into_iter().map(|one| details(Some(one), key)).collect();
         self.signers().call(READ, v1::ListKeysRequest { known_schemes: known_schemes() }, send, read).await
     }

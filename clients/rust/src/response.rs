@@ -54,6 +54,9 @@ use tally_proto::v1;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct BadField(pub(crate) &'static str);
 
+/// The maximum size of a list that only grows and has no pages. It fits 100,000 keys of over 1 KB each.
+pub(crate) const LIST_MAX_BYTES: usize = 128 * 1024 * 1024;
+
 /// The scheme of every KEK.
 pub(crate) const KEK_SCHEME: &str = "aes-256";
 

@@ -7,7 +7,7 @@ use crate::liveness::ProbeTimeouts;
 use crate::params::{CARD_NUMBER_HINT, SignedIntent};
 use crate::profile::Profile;
 use crate::response::{
-    Deleted, DomainInfo, DoneBy, FoundTokens, Revealed, TokenInfo, Tokenized, deleted, domain, done_by, found,
+    self, Deleted, DomainInfo, DoneBy, FoundTokens, Revealed, TokenInfo, Tokenized, deleted, domain, done_by, found,
     token_info, tokenized,
 };
 use crate::timeouts::{CREATE_KEY, READ, Timeouts};
@@ -164,7 +164,9 @@ impl Client {
     /// [`ClientError`].
     pub async fn domain(&self, name: &KeyName) -> Result<DomainInfo, ClientError> {
         let request = v1::GetDomainRequest { name: name.to_string() };
-        let send = |c, r: v1::GetDomainRequest| async move { TokenServiceClient::new(c).get_domain(r).await };
+        let send = |c, r: v1::GetDomainRequest| async move {
+            TokenServiceClient::new(c).max_decoding_message_size(response::LIST_MAX_BYTES).get_domain(r).await
+        };
         self.call_home(name, READ, request, send, |r: v1::GetDomainResponse| domain(r.domain)).await
     }
 
@@ -173,7 +175,9 @@ impl Client {
     /// # Errors
     /// [`ClientError`].
     pub async fn domains(&self) -> Result<Vec<DomainInfo>, ClientError> {
-        let send = |c, r: v1::ListDomainsRequest| async move { TokenServiceClient::new(c).list_domains(r).await };
+        let send = |c, r: v1::ListDomainsRequest| async move {
+            TokenServiceClient::new(c).max_decoding_message_size(response::LIST_MAX_BYTES).list_domains(r).await
+        };
         let read = |r: v1::ListDomainsResponse| r.domains.into_iter().map(|d| domain(Some(d))).collect();
         self.call(READ, v1::ListDomainsRequest {}, send, read).await
     }

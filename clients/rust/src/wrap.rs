@@ -198,7 +198,9 @@ impl Client {
     /// # Errors
     /// [`ClientError`].
     pub async fn keks(&self) -> Result<Vec<KekInfo>, ClientError> {
-        let send = |c, r: v1::ListKeksRequest| async move { KeyWrapServiceClient::new(c).list_keks(r).await };
+        let send = |c, r: v1::ListKeksRequest| async move {
+            KeyWrapServiceClient::new(c).max_decoding_message_size(response::LIST_MAX_BYTES).list_keks(r).await
+        };
         let read = |r: v1::ListKeksResponse| r.keks.into_iter().map(|k| kek(Some(k))).collect();
         self.call(READ, v1::ListKeksRequest {}, send, read).await
     }

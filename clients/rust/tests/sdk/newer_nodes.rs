@@ -131,6 +131,26 @@ async fn a_key_with_an_unknown_scheme_is_listed_but_verifies_nothing() {
     }
 }
 
+#[tokio::test]
+async fn a_list_of_keys_may_exceed_the_default_message_size() {
+    let files = Files::new(&[]);
+    let script = Script::default();
+    let client = client(&files, &[&script]).await;
+    let public_key = tally_domain::PublicKey::from_key(tally_domain::HsmScheme::Rsa3072, &[0xff; 384]).unwrap();
+    *script.key.lock().unwrap() = Some(v1::Key {
+        name: "fast".into(),
+        backing: "hsm".into(),
+        home: "node-1".into(),
+        scheme: "rsa-3072".into(),
+        purpose: "raw".into(),
+        public_key: public_key.to_spki(),
+        pem: " ".repeat(5 << 20),
+        ..Default::default()
+    });
+    assert_eq!(client.keys().await.unwrap().len(), 1);
+    assert_eq!(client.exact_keys().await.unwrap().len(), 1);
+}
+
 type RpcResult<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]
