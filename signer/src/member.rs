@@ -65,7 +65,12 @@ pub fn check_attempt_number(attempt: Attempt) -> Result<(), Refusal> {
     if attempt.is_possible() {
         return Ok(());
     }
-    let detail = format!("attempt {} is outside 1 to {}", attempt.0, Attempt::LAST.0);
+    let detail = format!(
+        "attempt {} is outside 1 to {}, so a faulty node has used up this request's attempts; cancel the request, and \
+         send a new one only if that succeeds",
+        attempt.0,
+        Attempt::LAST.0
+    );
     Err(Refusal::new(Reason::ParameterRange).with("field", "attempt").with("detail", detail))
 }
 

@@ -1,6 +1,8 @@
 //! The health model in real processes: the status command, gRPC health checks and metrics agree, and routine changes
 //! raise no alarm.
 
+mod capacity;
+
 use crate::harness::admins::{self, ALICE, BOB, NO_CHANGE, RESTRICTIVE};
 use crate::harness::cluster::{Cluster, ClusterSpec};
 use crate::harness::requests::*;

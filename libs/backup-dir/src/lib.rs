@@ -29,7 +29,7 @@ pub enum BackupDirError {
     Content { path: PathBuf, error: RecoveryError },
     #[error("{} differs from the data that was written: replace the backup storage", path.display())]
     ReadBack { path: PathBuf },
-    #[error("{} has more than {FILES_MAX} backups", path.display())]
+    #[error("{} has more than {FILES_MAX} backups: move some shares of old epochs out of it, and run `tally recovery prune`", path.display())]
     TooMany { path: PathBuf },
 }
 

@@ -17,6 +17,9 @@ pub const SECRET_MAX_BYTES: usize = 16 * 1024 * 1024;
 /// Largest file: the largest secret in Base64, and room for the other lines.
 pub const FILE_MAX_BYTES: usize = 2 * SECRET_MAX_BYTES;
 
+/// The maximum size of the lines before the secret, which keeps a file within [`FILE_MAX_BYTES`].
+const HEADER_MAX_BYTES: usize = SECRET_MAX_BYTES / 2;
+
 const VERSION: u64 = 1;
 
 /// The name prefix of fields that are specific to one kind of backup.
@@ -74,7 +77,7 @@ impl Backup {
         let backup =
             Self { label, created_at, recovery_key, fields, wrapped, file_key: key.encrypt(&*file_key)?, data };
         let header = backup.header();
-        if secret.len() > SECRET_MAX_BYTES || header.len() > SECRET_MAX_BYTES / 2 {
+        if secret.len() > SECRET_MAX_BYTES || header.len() > HEADER_MAX_BYTES {
             return Err(RecoveryError::TooLarge { most: SECRET_MAX_BYTES });
         }
         Ok(Self { data: cipher::encrypt(&*file_key, header.as_bytes(), secret.expose())?, ..backup })
@@ -90,6 +93,13 @@ impl Backup {
         }
         let file_key = decryptor.decrypt(&self.file_key)?;
         cipher::decrypt(file_key.expose(), self.header().as_bytes(), &self.data).ok_or(RecoveryError::DecryptionFailed)
+    }
+
+    /// How near the file is to the size that [`Self::seal`] refuses, in percent.
+    pub fn percent_full(&self) -> usize {
+        let header = self.header().len() * 100 / HEADER_MAX_BYTES;
+        let secret = self.data.len() * 100 / SECRET_MAX_BYTES;
+        header.max(secret)
     }
 
     /// The name of its file.

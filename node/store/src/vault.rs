@@ -14,7 +14,8 @@ mod tokens;
 pub(super) use issue::subject_id;
 
 use crate::SqliteStore;
-use crate::sql::{column, damaged, first};
+use crate::read::number;
+use crate::sql::{all, column, damaged, first};
 use rusqlite::{Connection, Row, params};
 use tally_domain::token::{CardToken, DomainState, Fingerprint, IndexKeyNumber, Reuse, TokenDomain};
 use tally_domain::{RequestId, Subject};
@@ -86,6 +87,26 @@ fn find(c: &Connection, domain: &TokenDomain) -> Result<Option<Domain>, StoreErr
 fn enum_column<T>(row: &Row<'_>, index: usize, read: impl Fn(u8) -> Option<T>, label: &str) -> Result<T, StoreError> {
     let number: u8 = column(row, index)?;
     read(number).ok_or_else(|| damaged(format!("table {label} {number}")))
+}
+
+impl SqliteStore {
+    /// Up to `limit` of a domain's token buckets whose names follow `after`, each with its number of issued tokens.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub fn token_buckets(
+        &self,
+        domain: &TokenDomain,
+        after: &str,
+        limit: u32,
+    ) -> Result<Vec<(String, u64)>, StoreError> {
+        let sql = "SELECT name, drawn FROM token_bucket
+                   WHERE domain = (SELECT id FROM token_domain WHERE tenant = ?1 AND name = ?2) AND name > ?3
+                   ORDER BY name LIMIT ?4";
+        all(&self.reader(), sql, params![domain.tenant.as_str(), domain.name.as_str(), after, limit], |row| {
+            Ok((column(row, 0)?, number(row, 1)?))
+        })
+    }
 }
 
 impl Vault for SqliteStore {

@@ -24,7 +24,7 @@ const ADDRESS_MAX_BYTES: usize = 253 + 6;
 
 /// The maximum number of voter changes in a cluster's lifetime: one a month for twenty years. It is bounded because a
 /// forged quorum certificate is checked against each earlier set of voters.
-const EARLIER_MAX: usize = 256;
+pub const EARLIER_MAX: usize = 256;
 
 /// The file as written, with the positions of its values.
 #[derive(serde::Deserialize)]
@@ -122,7 +122,10 @@ pub(crate) fn load(file: &str, text: &str) -> Result<RosterFile, BundleError> {
     let groups = clients.iter().flat_map(|c| c.groups.iter().cloned()).chain(declared_groups).collect();
     let tolerance = reader.tolerance(rows.voting.as_ref(), &nodes)?;
     if let Some(row) = rows.earlier.get(EARLIER_MAX) {
-        let message = format!("a roster can have at most {EARLIER_MAX} `[[earlier]]` entries");
+        let message = format!(
+            "a roster can have at most {EARLIER_MAX} `[[earlier]]` entries, so the voters cannot change again; \
+             keep the present nodes, and move to a new cluster"
+        );
         return Err(reader.source.error(row, Problem::Toml { message }));
     }
     let earlier = rows.earlier.iter().map(|row| reader.earlier(row.get_ref(), &cluster)).collect::<Result<_, _>>()?;
@@ -243,4 +246,17 @@ fn host_and_port(text: &str) -> Option<String> {
     let port: u16 = port.parse().ok()?;
     let plain = host.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'-' | b':' | b'[' | b']'));
     (!host.is_empty() && plain && port != 0 && text.len() <= ADDRESS_MAX_BYTES).then(|| text.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn full_history_of_voters_is_refused_with_the_way_out() {
+        let entry = "[[earlier]]\nfaulty = 0\nrestored = 0\nsigners = {}\n";
+        let read = |entries| read_roster(&format!("cluster = \"prod\"\n{}", entry.repeat(entries)));
+        assert_eq!(read(EARLIER_MAX).unwrap().earlier.len(), EARLIER_MAX);
+        assert!(read(EARLIER_MAX + 1).unwrap_err().to_string().contains("move to a new cluster"));
+    }
 }

@@ -414,3 +414,18 @@ fn kek_is_created_and_announced_like_a_signing_key() {
     assert_eq!(describe(&rotate).unwrap(), "rotate");
     assert_eq!(describe(&wrap_intent(&w, generate(None))).unwrap(), "data key of 32 bytes for app=ledger");
 }
+
+#[test]
+fn last_version_of_a_kek_still_wraps_and_its_rotation_advises_a_new_kek() {
+    let w = World::new();
+    let up_to = |number| {
+        [version(1, KekState::Enabled), KekVersion { number: KekNumber(number), ..version(2, KekState::Enabled) }]
+    };
+    assert!(change(&w, KekChange::Rotate, &up_to(4_095)).is_ok());
+
+    let refusal = change(&w, KekChange::Rotate, &up_to(4_096)).map(drop).unwrap_err();
+    assert!(refusal.metadata.get("detail").unwrap().ends_with("create a new KEK"));
+
+    let (call, attached) = wrapping(b"secret");
+    assert!(admit(&w, &wrap_intent(&w, call), &up_to(4_096), attached).is_ok());
+}

@@ -156,3 +156,13 @@ fn node_votes_for_a_new_attempt_only_when_its_earlier_attempts_are_proved_dead()
     forged.signed.as_mut().unwrap().signatures[0].signature[0] ^= 1;
     assert!(!is_abandoned(&[(1, &[0, 1])], 2, &[forged]));
 }
+
+#[test]
+fn request_without_a_free_attempt_is_to_be_cancelled_before_it_is_replaced() {
+    use tally_signer::member::check_attempt_number;
+    assert!(check_attempt_number(Attempt::LAST).is_ok());
+
+    let refusal = check_attempt_number(Attempt(Attempt::LAST.0 + 1)).unwrap_err();
+    let detail = refusal.metadata.get("detail").unwrap();
+    assert!(detail.ends_with("cancel the request, and send a new one only if that succeeds"), "{detail}");
+}

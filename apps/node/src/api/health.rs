@@ -3,6 +3,7 @@
 //! [`evaluate`] reads only memory. `monitor` takes measurements in the background, and `refresh` updates them before a
 //! report, waiting only for a bounded time.
 
+mod capacity;
 pub mod certificates;
 mod cluster;
 mod expiry;
@@ -33,8 +34,10 @@ pub fn evaluate(node: &Node, visibility: &Visibility) -> Vec<Finding> {
     found.extend(helpers::findings(node));
     found.extend(expiry::certificates(node, visibility));
     found.extend(bundle::renewal::findings(&node.bundles));
+    found.extend(bundle::numbers::findings(&node.bundles));
     found.extend(bundle::revote::finding(&node.bundles));
     found.extend(notices::known_defects(&node.bundle()));
+    found.extend(capacity::roster(node.bundle().roster()));
     found.extend(tpm::missing_quote(node));
     found.extend(cluster::peers(node));
     found.extend(cluster::keys(node, visibility));
@@ -42,8 +45,10 @@ pub fn evaluate(node: &Node, visibility: &Visibility) -> Vec<Finding> {
     found.extend(hsm_backup::health::outdated(&node.hsm_backup));
     let sees_subject = |finding: &Finding| finding.subject.parse().is_ok_and(|key| visibility.sees_key(node, &key));
     let absent_keys = hsm_backup::health::absent_keys(&node.hsm_backup).into_iter();
-    found.extend(absent_keys.filter(|finding| visibility.sees_all() || sees_subject(finding)));
+    let about_keys = absent_keys.chain(capacity::keys(node));
+    found.extend(about_keys.filter(|finding| visibility.sees_all() || sees_subject(finding)));
     if visibility.sees_all() {
+        found.extend(capacity::machine(node));
         found.extend(kek::held::findings(&node.kek));
         found.extend(machine::sinks(node));
         found.extend(replicas::findings(node));

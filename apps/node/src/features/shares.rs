@@ -32,8 +32,8 @@ use tally_proto::v1;
 /// Shares on one page: with names of 64 bytes they take a third of the largest message between nodes.
 const PAGE_SIZE: usize = 1_000;
 
-/// Maximum keys that a peer may report. It exceeds any real cluster, and bounds the memory that a peer can consume.
-const KEYS_MAX: usize = 100_000;
+/// Maximum keys that a peer may report. It bounds the memory that a peer can consume.
+pub const KEYS_MAX: usize = 100_000;
 
 /// The state and handles for monitoring shares and switching epochs.
 pub struct SharesContext {

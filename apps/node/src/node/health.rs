@@ -28,6 +28,10 @@ pub struct Measurements {
     pub blocked_buckets: Vec<(NamedBucket, UnixMillis)>,
     /// The configured certificates outside `[tls]`: what each is for, and when it expires.
     pub other_certificates: Vec<(String, UnixMillis)>,
+    /// The warnings about data keys that are near their maximum number of encryptions.
+    pub worn_data_keys: Vec<Finding>,
+    /// The warnings about token domains that are running out of card tokens.
+    pub crowded_domains: Vec<Finding>,
     /// The fault that the last probe of the HSM found.
     pub hsm: Option<Finding>,
     /// Whether the console stays off, because its key is the node's own.

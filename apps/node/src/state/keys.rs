@@ -109,6 +109,11 @@ impl Keys {
         }))
     }
 
+    /// The number of keys, including retired ones.
+    pub fn count(&self) -> usize {
+        self.entries.read().len()
+    }
+
     /// All keys by name.
     pub fn all(&self) -> Vec<KeyEntry> {
         let mut all: Vec<KeyEntry> = self.entries.read().values().cloned().collect();

@@ -65,3 +65,11 @@ fn invalid_key_bytes_are_reported_as_damaged_and_a_wrong_file_as_missing() {
         assert!(matches!(reader.key(&name, Digest([1; 32])), Err(FileMissing { page: None, .. })));
     }
 }
+
+#[test]
+fn manifest_has_room_for_40_000_keys_with_the_longest_names() {
+    let keys = (0..40_000).map(|n| (format!("{n:064}").parse().unwrap(), Digest([1; 32]))).collect();
+    let boot_cert = identity(1).seal(PAYLOAD_TYPE, vec![0; 300]);
+    let draft = machine(1).manifest_draft(&Manifest { keys, ..manifest() }, &identity(9), &boot_cert);
+    assert_eq!(sealed(draft).percent_full(), 97);
+}

@@ -66,6 +66,8 @@ macro_rules! kinds {
 kinds! {
     BundleExpiry = "bundle_expiry", "The active policy bundle expires soon or has expired.";
     VotesSplit = "votes_split", "The nodes' votes are split, so no policy bundle can become active.";
+    BundleForked = "bundle_forked", "Two pending policy bundles have the same version.";
+    BundleVersions = "bundle_versions", "Few or no version numbers are free for the next policy bundle.";
     RenewalVoid = "renewal_void", "A renewal that was signed in advance can no longer become active.";
     RenewalAtRisk = "renewal_at_risk", "The next bundle may not become active in time.";
     DataDeleted = "data_deleted", "The data directory was deleted or replaced while the node was running.";
@@ -103,6 +105,7 @@ kinds! {
     Retention = "retention", "Audit log entries stay on the node although their retention has ended.";
     Backup = "backup", "A backup is missing or faulty.";
     Drill = "drill", "A recovery drill has failed or is due.";
+    Capacity = "capacity", "A bound that ordinary use consumes is nearly or fully used up.";
     TpmQuote = "tpm_quote", "The node has a quote command, but started without a TPM quote.";
     OldEdition = "old_edition", "The active bundle selects an edition with known defects.";
     LegacyEngine = "legacy_engine", "The active bundle selects the legacy ECDSA engine.";

@@ -90,6 +90,12 @@ impl fmt::Display for Capacity {
 }
 
 impl Format {
+    /// The load of the bucket with this [name](Bucket::name), after `issued` card tokens. None if it is no such name.
+    pub fn bucket_load(self, name: &str, issued: u64) -> Option<Load> {
+        let (_, digits) = name.rsplit_once('-')?;
+        Some(self.capacity(digits.parse().ok()?).load(issued))
+    }
+
     /// The bucket for a card number's token. None if the format's buckets are too large to fill.
     pub fn bucket(self, pan: &Pan) -> Option<Bucket> {
         let tokens = self.capacity(pan.digits()).tokens();

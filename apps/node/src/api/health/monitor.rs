@@ -1,6 +1,6 @@
 //! Takes the health measurements in the background. Each has its own loop, so that one that hangs delays no other.
 
-use super::refresh;
+use super::{capacity, refresh};
 use crate::clock::now;
 use crate::node::Node;
 use crate::timings::timings;
@@ -17,11 +17,19 @@ const CERTIFICATE_INTERVAL: Duration = Duration::from_secs(60);
 /// Only a fallback: the events that can block a limit trigger a scan.
 const LIMIT_SCAN_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
+/// Bounds how long a warning outlasts the rotation that it asks for.
+const DATA_KEY_INTERVAL: Duration = Duration::from_secs(60);
+
+/// A scan can read a row for each card, and ordinary use takes months to fill a token bucket.
+const TOKEN_SCAN_INTERVAL: Duration = Duration::from_secs(60 * 60);
+
 /// Keeps the measurements current, until the node stops.
 pub async fn monitor(node: Arc<Node>) {
     tokio::join!(
         probe_hsm(&node),
         scan_limits(&node),
+        scan_tokens(&node),
+        repeat(&node, DATA_KEY_INTERVAL, measure_data_keys),
         repeat(&node, TICK, |node| node.health.measure_space(&node.config)),
         repeat(&node, CERTIFICATE_INTERVAL, |node| node.health.read_certificates(&node.config)),
         repeat(&node, TICK, retry_failed_read),
@@ -58,6 +66,23 @@ async fn scan_limits(node: &Arc<Node>) {
         }
         last_time = time;
         sleep(TICK).await;
+    }
+}
+
+fn measure_data_keys(node: &Node) {
+    match capacity::worn_data_keys(node) {
+        Ok(found) => node.health.measurements().worn_data_keys = found,
+        Err(error) => tracing::warn!(%error, "cannot count the encryptions of data keys"),
+    }
+}
+
+async fn scan_tokens(node: &Node) {
+    loop {
+        match capacity::crowded_domains(&node.sqlite).await {
+            Ok(found) => node.health.measurements().crowded_domains = found,
+            Err(error) => tracing::warn!(%error, "cannot count the issued card tokens"),
+        }
+        sleep(TOKEN_SCAN_INTERVAL).await;
     }
 }
 

@@ -31,6 +31,8 @@ pub struct StoredBackup {
     pub label: Label,
     /// The ID of the recovery key that decrypts it.
     pub recovery_key: Digest,
+    /// How near the file is to its maximum size.
+    pub percent_full: usize,
     /// The key record, if the backup belongs to a threshold key.
     pub record: Option<Arc<KeyRecord>>,
 }
@@ -46,6 +48,7 @@ impl StoredBackup {
             created_at: backup.created_at,
             label,
             recovery_key: backup.recovery_key,
+            percent_full: backup.percent_full(),
             record,
         }
     }

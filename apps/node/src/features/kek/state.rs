@@ -54,6 +54,12 @@ impl Keks {
         all.iter().flat_map(|(kek, versions)| versions.iter().map(|v| (kek.clone(), *v))).collect()
     }
 
+    /// The newest version of every KEK.
+    pub fn newest(&self) -> Vec<(KeyName, KekVersion)> {
+        let all = self.versions.read();
+        all.iter().filter_map(|(kek, versions)| Some((kek.clone(), *versions.last()?))).collect()
+    }
+
     /// Notes a version or its new state, after it is durable.
     pub fn put(&self, kek: &KeyName, version: KekVersion, standby_copy: Option<Vec<u8>>) {
         if let Some(wrapped) =

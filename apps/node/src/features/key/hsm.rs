@@ -135,6 +135,8 @@ async fn generate_and_register(
     ctx: &Arc<KeyContext>,
     cleared: &ClearedPermit<RequestedKey>,
 ) -> Result<HsmKeyRecord, Refusal> {
+    hsm_backup::room::check_new_key(&ctx.hsm_backup)?;
+
     match cleared.operation() {
         RequestedKey::Signing(spec) => {
             let public_key = signing_key(ctx, cleared.object(), spec.scheme).await?;

@@ -124,6 +124,8 @@ impl Work for ImportHsmKey {
 }
 
 async fn register(ctx: &Arc<KeyContext>, verified: &VerifiedIntent, record: &HsmKeyRecord) -> Result<(), Refusal> {
+    hsm_backup::room::check_new_key(&ctx.hsm_backup)?;
+
     let _import_lock = held::lock_unless_held(ctx, record).await?;
     let batch = register_name_batch(verified, record, &ctx.boot, now());
     commit(ctx, unless_frozen(unless_closed(batch, verified), &record.name)).await?;

@@ -102,6 +102,10 @@ async fn writes_for(
     change: DomainChange,
     loaded: &LoadedDomain,
 ) -> Result<Vec<Write>, Refusal> {
+    if matches!(change, DomainChange::Rotate(_) | DomainChange::Shred) {
+        hsm_backup::room::check_rotation(&ctx.hsm_backup, &loaded.name()?)?;
+    }
+
     let at = now();
     let domain = loaded.domain.clone();
     let key = |write| Write::Vault(VaultWrite::Key(write));
