@@ -9,6 +9,7 @@ mod boot;
 mod bundle;
 mod kek;
 mod limit;
+mod loss;
 mod request;
 mod token;
 mod wire;
@@ -18,6 +19,7 @@ pub use boot::{BootMachine, BootQuote};
 pub use bundle::BundleEvent;
 pub use kek::{CausingRequest, HsmKeyRestored, KekChanged, KekCreated, KekUsed};
 pub use limit::BucketSnapshot;
+pub use loss::{LossAccepted, Lost};
 pub use token::{CardActionTaken, CardStep, DomainChanged, TokensUsed, card_tokens_digest};
 
 use crate::schema::Entry;
@@ -265,6 +267,8 @@ pub enum EventBody {
         /// The [`tally_domain::restored::Acceptance`] signed by that operator's node.
         message: SignedMessage,
     },
+    /// The operator of this node has accepted a loss.
+    LossAccepted(LossAccepted),
     /// A peer failed a check that a correct peer cannot fail, and is banned for this key.
     Banned {
         /// The key.
@@ -428,6 +432,7 @@ impl Event {
             EventBody::Cancelled { .. } => "cancelled",
             EventBody::OutcomeReported { .. } => "reported",
             EventBody::RestoreAccepted { .. } => "restore-accepted",
+            EventBody::LossAccepted(_) => "loss-accepted",
             EventBody::Banned { .. } => "banned",
             EventBody::StateSynced { .. } => "handed-over",
             EventBody::BanLifted { .. } => "ban-lifted",

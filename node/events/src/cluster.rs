@@ -7,7 +7,7 @@ use crate::event::{Audience, EventDraft};
 use crate::kind::Kind;
 use crate::reader::Log;
 use serde_json::json;
-use tally_audit::event::{BundleEvent, CardActionTaken, CardStep, CausingRequest, Event, EventBody};
+use tally_audit::event::{BundleEvent, CardActionTaken, CardStep, CausingRequest, Event, EventBody, Lost};
 use tally_domain::activation::{BundleName, BundleVeto, BundleVote};
 use tally_domain::key::end::KeyRetirement;
 use tally_domain::{HsmKeyRecord, KeyName, NodeName, RequestId, Tenant};
@@ -61,6 +61,16 @@ pub(crate) fn draft(log: &impl Log, index: u64, entry: &Event) -> Option<EventDr
         EventBody::HsmKeyRestored(restored) => key_draft(Kind::BackupRestored, &restored.key)
             .instance(local_instance())
             .with_fields(json!({ "file": restored.file_digest.to_string() })),
+        EventBody::LossAccepted(loss) => {
+            let draft = match &loss.lost {
+                Lost::Key(key) => key_draft(Kind::LossAccepted, key).instance(local_instance()),
+                Lost::Changes { store_generation, backup_generation } => {
+                    let lost = json!({ "store_generation": store_generation, "backup_generation": backup_generation });
+                    node_draft(Kind::LossAccepted, &entry.node).with_fields(lost)
+                }
+            };
+            draft.with_fields(json!({ "accepted_at": loss.accepted_at.to_string() }))
+        }
         EventBody::Boot { bundle, version, .. } => node_draft(Kind::NodeStarted, &entry.node)
             .with_fields(json!({ "start": entry.incarnation.0, "version": version, "bundle": bundle.to_string() })),
         EventBody::StateSynced { sync_sources } => {

@@ -101,6 +101,8 @@ kinds! {
     BackupWritten = "backup.written";
     /// A key that has a home node has been restored from a backup.
     BackupRestored = "backup.restored";
+    /// This node's operator has accepted the loss of a key, or of the changes in a newer backup.
+    LossAccepted = "backup.loss_accepted";
     /// This node has started.
     NodeStarted = "node.started";
     /// This new machine has finished state sync, and now votes.

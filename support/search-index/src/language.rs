@@ -120,6 +120,7 @@ const CHINESE: &[(&str, &str)] = &[
     ("export finished", "导出完成"),
     ("backup written", "写入备份"),
     ("backup restored", "从备份恢复"),
+    ("backup loss accepted", "已接受数据丢失"),
 ];
 
 impl Language {

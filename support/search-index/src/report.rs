@@ -249,7 +249,7 @@ fn translated(id: &str, row: &[String], language: Language) -> Vec<String> {
     let cell = |(column, text): (usize, &String)| match (id, column) {
         ("summary" | "roots", 0) | ("payments", 3) => language.translate(text),
         ("payments", 1) if text == ALL_KEYS => language.translate("all keys"),
-        ("rules" | "keys" | "backups", 1) => language.translate(&text.replace('.', " ")),
+        ("rules" | "keys" | "backups", 1) => language.translate(&text.replace(['.', '_'], " ")),
         _ => text.clone(),
     };
     row.iter().enumerate().map(cell).collect()

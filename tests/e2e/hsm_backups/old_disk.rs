@@ -1,6 +1,7 @@
 //! A home node keeps its HSM, and gets an older copy of its disk, or an empty one.
 
 mod directories;
+mod logged_loss;
 
 use super::{restore, start, wait_for_backup_state};
 use crate::harness::admins;
@@ -173,6 +174,7 @@ async fn only_accepting_the_loss_lets_an_old_store_serve_and_it_keeps_the_newer_
     assert_eq!(reveal(&cluster.at(0), "cards", &later.deleted).await.unwrap(), nth_card(0));
     sign(&cluster.at(0), jwt()).await.unwrap();
     wait_for_backup_state(&cluster, "second", "lost", "accepted").await;
+    logged_loss::assert_changes_and_key_are_logged(&cluster, "second").await;
     wait_backed_up(&cluster).await;
     cluster.run_text(0, "tally node status");
     assert!(

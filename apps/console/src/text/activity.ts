@@ -202,6 +202,7 @@ export const activity = {
   "report domain.changed": ["Token domain changed", "变更令牌域"],
   "report backup.written": ["Backup written", "写入备份"],
   "report backup.restored": ["Restored from a backup", "从备份恢复"],
+  "report backup.loss_accepted": ["Loss accepted", "已接受数据丢失"],
   "report export.started": ["Card export started", "开始导出银行卡"],
   "report export.finished": ["Card export finished", "银行卡导出完成"],
   "report kek made": ["New version", "新版本"],

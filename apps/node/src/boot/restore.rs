@@ -168,6 +168,9 @@ pub async fn accept_loss(config: Config, dry_run: bool) -> anyhow::Result<Vec<St
     } else {
         let kept = loss.accept(&node.hsm_backup).await?;
         lines.push("the loss is accepted".into());
+        if hsm_backup::loss_log::is_waiting(&node.hsm_backup) {
+            lines.push("the audit log will show it once this node has a bundle of edition 5 or later".into());
+        }
         lines.extend(kept.map(|kept| format!("the newer files are kept in {}", kept.dir().display())));
     }
     Ok(lines)

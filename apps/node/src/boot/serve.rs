@@ -174,6 +174,7 @@ async fn serve(config: Config, owned: Option<WritableStore>) -> anyhow::Result<(
         .serve_with_incoming_shutdown(connections, ready_to_close(node.clone()));
     let server = tokio::spawn(server);
     catch_up_with_peers(&node).await;
+    hsm_backup::loss_log::flush(&node.hsm_backup).await.context("cannot log an accepted loss")?;
     hsm_backup::compare::at_startup(&node.hsm_backup).await;
     helper::console::start(&node)?;
     // Health checks wait at the startup gate like other calls, so their status must be set before it opens.
@@ -324,6 +325,9 @@ async fn run_housekeeping(node: Arc<Node>) {
         approval::gossip_pending(&node);
         bundle::gossip::gossip_bundles(&node.bundles);
         kek_maintenance.round(&node.kek).await;
+        if let Err(refusal) = hsm_backup::loss_log::flush(&node.hsm_backup).await {
+            tracing::warn!(%refusal, "cannot log an accepted loss");
+        }
         if let Err(refusal) = checkpoint::note(&node.log).await {
             tracing::warn!(%refusal, "cannot sign an audit log checkpoint");
         }

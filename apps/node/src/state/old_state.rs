@@ -35,6 +35,9 @@ pub struct RestoreNotes {
     /// The generation at which a restore or an accepted loss left the store. The backup directory may be empty then.
     #[prost(uint64, optional, tag = "8")]
     pub settled_generation: Option<u64>,
+    /// The entries of accepted losses that are not in the audit log yet, because the active edition has no such entry.
+    #[prost(bytes = "vec", repeated, tag = "9")]
+    pub unlogged_losses: Vec<Vec<u8>>,
 }
 
 /// The destruction of a KEK version that was pending in a restored state, and may have been cancelled later.

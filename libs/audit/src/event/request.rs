@@ -70,6 +70,7 @@ impl Event {
             | EventBody::BackedUp { .. }
             | EventBody::Bundle(_)
             | EventBody::RestoreAccepted { .. }
+            | EventBody::LossAccepted(_)
             | EventBody::Banned { .. }
             | EventBody::StateSynced { .. }
             | EventBody::Archived { .. }

@@ -8,6 +8,7 @@ mod completed;
 mod decided;
 mod fields;
 mod kek;
+mod loss;
 mod token;
 mod verdict;
 
@@ -107,6 +108,7 @@ impl From<&EventBody> for Body {
             EventBody::OutcomeReported { outcome } => Self::OutcomeReported(outcome.clone()),
             EventBody::Bundle(event) => Self::Bundle(event.into()),
             EventBody::RestoreAccepted { message } => Self::RestoreAccepted(message.clone()),
+            EventBody::LossAccepted(loss) => Self::LossAccepted(loss.into()),
             EventBody::Banned { key, epoch, peer, failed_check: detail } => Self::Banned(Banned {
                 key: key.as_str().into(),
                 epoch: epoch.0,
@@ -230,6 +232,7 @@ impl TryFrom<Body> for EventBody {
             Body::OutcomeReported(outcome) => Self::OutcomeReported { outcome },
             Body::Bundle(event) => Self::Bundle(event.try_into()?),
             Body::RestoreAccepted(message) => Self::RestoreAccepted { message },
+            Body::LossAccepted(loss) => Self::LossAccepted(loss.try_into()?),
             Body::Banned(b) => Self::Banned {
                 key: parse_key(&b.key)?,
                 epoch: Epoch(b.epoch),

@@ -16,7 +16,7 @@ pub struct Entry {
     pub time_ms: u64,
     #[prost(
         oneof = "entry::Body",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 115, 25, 30, 95, 35, 40, 41, 42, 100, 101, 102, 43, 44, 45, 110, 50, 51, 52, 53, 60, 70, 71, 72, 73, 80, 120"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 115, 25, 30, 95, 35, 40, 41, 42, 100, 101, 102, 43, 44, 45, 110, 50, 51, 52, 53, 60, 70, 71, 72, 73, 80, 81, 120"
     )]
     pub body: ::core::option::Option<entry::Body>,
 }
@@ -146,6 +146,9 @@ pub mod entry {
         /// The operator of another node accepts this node as it is, after it was restored from an older copy.
         #[prost(message, tag = "80")]
         RestoreAccepted(::tally_domain::records::SignedMessage),
+        /// The operator of this node has accepted a loss. Needs bundle edition 5.
+        #[prost(message, tag = "81")]
+        LossAccepted(super::LossAccepted),
         /// This node has read a segment of this log back from its archive, and is about to drop it. Needs bundle edition 3.
         #[prost(message, tag = "120")]
         Archived(super::Archived),
@@ -286,6 +289,37 @@ pub struct StateSynced {
     /// The sync sources that sent their complete state.
     #[prost(string, repeated, tag = "1")]
     pub sync_sources: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// The operator of this node has accepted a loss. Each lost key has an entry of its own.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LossAccepted {
+    /// When the operator accepted it, in Unix milliseconds. The entry is later if the node had an earlier edition then.
+    #[prost(uint64, tag = "1")]
+    pub accepted_at_ms: u64,
+    #[prost(oneof = "loss_accepted::Lost", tags = "2, 3")]
+    pub lost: ::core::option::Option<loss_accepted::Lost>,
+}
+/// Nested message and enum types in `LossAccepted`.
+pub mod loss_accepted {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Lost {
+        /// A KEK, token domain or HSM key that this machine lacks.
+        #[prost(string, tag = "2")]
+        Key(::prost::alloc::string::String),
+        /// The changes to this node's own keys and cards after an older copy of its store.
+        #[prost(message, tag = "3")]
+        Changes(super::LostChanges),
+    }
+}
+/// The backup generations between which a node has lost its changes.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LostChanges {
+    /// The generation of the store with which the node continues.
+    #[prost(uint64, tag = "1")]
+    pub store_generation: u64,
+    /// The generation of the backup that was given up, or 0 if the backup has vanished.
+    #[prost(uint64, tag = "2")]
+    pub backup_generation: u64,
 }
 /// The operator of this node has lifted its ban of a peer for this key.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -4,7 +4,7 @@ use crate::support::world::*;
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
-use tally_audit::event::{BadLogEntry, BucketSnapshot, ENTRY_MAX_BYTES, Event, EventBody, Verdict};
+use tally_audit::event::{BadLogEntry, BucketSnapshot, ENTRY_MAX_BYTES, Event, EventBody, LossAccepted, Lost, Verdict};
 use tally_audit::export::{BadEntries, EntryTooLarge, append_entry, encode_entries, parse_entries};
 use tally_domain::restored::Acceptance;
 use tally_domain::*;
@@ -29,6 +29,9 @@ fn build_all_kinds() -> Vec<Event> {
     log.push(banned);
     let accepted = Acceptance { node: node_name(0), entries_seen: 9, starts: Vec::new(), accepted_at: UnixMillis(7) };
     log.push(EventBody::RestoreAccepted { message: accepted.sign(&w.boots[1].0, &w.boots[1].1) });
+    for lost in [Lost::Key(key_name(HOT)), Lost::Changes { store_generation: 3, backup_generation: 8 }] {
+        log.push(EventBody::LossAccepted(LossAccepted { accepted_at: UnixMillis(7), lost }));
+    }
     log.push(EventBody::BanLifted { key: key_name(HOT), peer: node_name(1) });
     log.push(EventBody::Archived { entries: 256..512, root: tally_domain::Digest::of(b"segment") });
     let jwt = w.hsm_record("jwt", 0, 7);
@@ -78,7 +81,7 @@ fn denied_by_full_bucket(intent: &Intent) -> EventBody {
 fn every_event_kind_round_trips() {
     let events = all_kinds();
     let kinds: BTreeSet<_> = events.iter().map(Event::kind).collect();
-    assert_eq!(kinds.len(), 26);
+    assert_eq!(kinds.len(), 27);
     for event in events {
         assert_eq!(Event::from_entry(&event.to_entry()).as_ref(), Ok(&event));
     }

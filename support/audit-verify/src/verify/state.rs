@@ -10,7 +10,7 @@ pub(super) use tables::{Field, List, Table, Tables};
 
 /// The version of the state. Increase it whenever a check or a stored type changes, because a resumed audit does not
 /// check earlier entries again.
-pub const STATE_VERSION: u32 = 7;
+pub const STATE_VERSION: u32 = 8;
 
 /// The first byte of a key. Listing all of them here keeps them distinct.
 #[derive(Clone, Copy)]

@@ -276,6 +276,10 @@ impl<'a> Walk<'a> {
             EventBody::Archived { entries, root } => self.check_archived(entries, root),
             EventBody::Bundle(event) => self.check_bundle_event(&event),
             EventBody::RestoreAccepted { message } => self.check_restore_acceptance(&message),
+            EventBody::LossAccepted(loss) => {
+                self.warn_of_loss(loss);
+                Ok(())
+            }
             EventBody::Banned { key, peer, .. } => {
                 self.warn(WarningKind::Banned { peer, key });
                 Ok(())

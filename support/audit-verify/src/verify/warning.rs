@@ -3,7 +3,7 @@
 use super::state::codec;
 use std::fmt;
 use tally_domain::time::format_duration;
-use tally_domain::{Attempt, Digest, KekNumber, KeyName, NodeName, RequestId};
+use tally_domain::{Attempt, Digest, KekNumber, KeyName, NodeName, RequestId, UnixMillis};
 
 /// Something that is allowed but worth a look, and where.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -116,6 +116,26 @@ pub enum WarningKind {
         accepted_by: NodeName,
         /// Number of entries that the accepting node had seen.
         entries_seen: u64,
+    },
+    /// The node's operator has given up a key that its machine lacks.
+    #[error("the node's operator accepted the loss of key {key} at {accepted_at}")]
+    KeyLost {
+        /// The time of the acceptance, by the node's clock.
+        accepted_at: UnixMillis,
+        /// The KEK, token domain or HSM key.
+        key: KeyName,
+    },
+    /// The node's operator has let it continue with an older copy of its store.
+    #[error(
+        "the node's operator accepted the loss of all changes after backup generation {store_generation} at \
+         {accepted_at}; later cards and KEK versions are gone, and cards that were deleted or suspended since can be \
+         used again"
+    )]
+    ChangesLost {
+        /// The time of the acceptance, by the node's clock.
+        accepted_at: UnixMillis,
+        /// The backup generation of that copy.
+        store_generation: u64,
     },
     /// A KEK version changed its state without a request.
     #[error("version {number} of KEK {kek} changed its state because of a restore; confirm that one took place")]
@@ -253,4 +273,6 @@ codec!(enum WarningKind {
     18 Revote { version },
     19 UnsignedPolicy { bundle },
     20 KekChangedByRestore { kek, number },
+    21 KeyLost { accepted_at, key },
+    22 ChangesLost { accepted_at, store_generation },
 });

@@ -2,7 +2,7 @@
 //! backup.
 
 use super::compare::{self, OwnBackup};
-use super::{HsmBackupContext, catch_up};
+use super::{HsmBackupContext, catch_up, loss_log};
 use crate::clock::now;
 use crate::features::backup::state::StoredBackup;
 use crate::state::disk::restore_notes;
@@ -10,6 +10,7 @@ use crate::state::hsm_keys::HsmKeyEntry;
 use crate::state::old_state::{self, StoreAge};
 use anyhow::Context as _;
 use std::collections::BTreeSet;
+use tally_audit::event::Lost;
 use tally_backup_dir::BackupDir;
 use tally_backup_format::RecoveryKey;
 use tally_backup_format::hsm_backup::keys_without_backup;
@@ -106,6 +107,9 @@ impl Loss {
     /// # Errors
     /// An error message for the operator. The command can be repeated.
     pub async fn accept(self, ctx: &HsmBackupContext) -> anyhow::Result<Option<BackupDir>> {
+        // This comes first, so that a crash can repeat an entry but never omit one.
+        loss_log::record(ctx, self.items(ctx)?).await?;
+
         let mut kept = None;
         if let Some(NewerBackup { generation, files }) = self.newer_backup {
             // After a crash, the directory alone may no longer show that the store is old.
@@ -115,6 +119,13 @@ impl Loss {
         }
         restore_notes::update(ctx, |notes| notes.lost_keys.extend(self.keys.iter().map(KeyName::to_string))).await?;
         Ok(kept)
+    }
+
+    fn items(&self, ctx: &HsmBackupContext) -> anyhow::Result<Vec<Lost>> {
+        let store_generation = ctx.vault_store.backup_generation()?;
+        let changes = |backup: &NewerBackup| Lost::Changes { store_generation, backup_generation: backup.generation };
+        let keys = self.keys.iter().cloned().map(Lost::Key);
+        Ok(self.newer_backup.iter().map(changes).chain(keys).collect())
     }
 }
 

@@ -83,6 +83,7 @@ impl Walk<'_> {
             | EventBody::BackedUp { .. }
             | EventBody::HsmKeyRestored(_)
             | EventBody::RestoreAccepted { .. }
+            | EventBody::LossAccepted(_)
             | EventBody::StateSynced { .. }
             | EventBody::Archived { .. }
             | EventBody::Banned { .. }

@@ -11,7 +11,7 @@ use crate::verify::omissions::CLOCK_SLACK_MS;
 use crate::verify::state::{List, Tag, codec};
 use crate::verify::warning::WarningKind;
 use std::collections::BTreeSet;
-use tally_audit::event::Event;
+use tally_audit::event::{Event, LossAccepted, Lost};
 use tally_domain::boot::{BootCert, SignedMessage};
 use tally_domain::restored::{Acceptance, Start};
 use tally_domain::{NodeName, UnixMillis};
@@ -105,6 +105,14 @@ impl Walk<'_> {
     pub(super) fn record_start(&mut self, cert: &BootCert, event: &Event) {
         let gap = (self.state.time, event.time);
         BOOTS.push(&self.cx.db, &self.id, &Boot { entry_index: self.size(), start: Start::from_boot_cert(cert), gap });
+    }
+
+    /// The operator accepts a loss alone, so the entry excuses nothing else in the log.
+    pub(super) fn warn_of_loss(&self, LossAccepted { accepted_at, lost }: LossAccepted) {
+        self.warn(match lost {
+            Lost::Key(key) => WarningKind::KeyLost { accepted_at, key },
+            Lost::Changes { store_generation, .. } => WarningKind::ChangesLost { accepted_at, store_generation },
+        });
     }
 
     pub(super) fn check_restore_acceptance(&mut self, message: &SignedMessage) -> Result<(), Problem> {
