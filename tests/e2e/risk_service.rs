@@ -243,6 +243,36 @@ async fn fifty_questions_at_once_count_together_also_after_a_kill() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dropping_a_clients_holds_ends_its_burst_and_keeps_its_signed_payments() {
+    let mut site = Site::start().await;
+    site.establish_vendor().await;
+    let flood: Vec<_> = (2..=11).map(|nonce| site.verdict(pay(nonce, 100))).collect();
+    assert_eq!(flood.last().unwrap(), "burst");
+
+    let drop_holds = |arguments: &str| format!("tally risk-provider drop-holds --config provider.toml {arguments}");
+    assert!(site.cluster.run_text(1, &drop_holds(OWN)).contains("stop it first"));
+    let holds = site.cluster.run_json(0, &drop_holds("payouts-1 --dry-run"))["holds"].as_u64().unwrap();
+    assert!(matches!(holds, 11 | 12), "nonce 1 has a second hold if it was flagged at first: {holds}");
+    site.kill();
+    assert!(site.cluster.run_text(2, &drop_holds("nobody")).contains("unknown client nobody"));
+    assert_eq!(site.cluster.run_json(0, &drop_holds(FOREIGN))["holds"], 0);
+
+    let configure = |config: &str| std::fs::write(site.cluster.file("provider.toml"), config).unwrap();
+    configure(&CONFIG.replace("provider.db", "missing.db"));
+    assert!(site.cluster.run_text(2, &drop_holds(OWN)).contains("missing.db does not exist"));
+    assert!(!site.cluster.file("missing.db").exists());
+    configure(&CONFIG.replace(OWN, "successor"));
+    assert_eq!(site.cluster.run_json(0, &drop_holds(OWN))["holds"], holds, "a removed caller keeps its holds");
+    configure(CONFIG);
+
+    // The vendor is still known, and the signed 100 USDC leave 400 of its daily 500.
+    site.provider = Provider::start(&site.cluster);
+    site.wait_ready().await;
+    let usual = (20..30).take_while(|nonce| site.verdict(pay(*nonce, 100)) == "usual").count();
+    assert_eq!(usual, 4);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_signed_alert_with_the_reason_outlasts_an_outage_and_a_kill() {
     let mut site = Site::start().await;
     site.receiver.set_response("alerts", ScriptedResponse::Status(500));

@@ -13,7 +13,7 @@ use tally_client::{Client, Exit, RequestParams, SignedIntent, VALIDITY_MS, signi
 use tally_domain::source::{Attestation, read_request};
 use tally_domain::time::INTENT_VALIDITY_MAX_MS;
 use tally_domain::{ModelName, RiskProviderName, VerdictName};
-use tally_risk_provider::{Ask, REQUEST_MAX_BYTES, Replay, read_settings, serve};
+use tally_risk_provider::{Ask, DropHolds, REQUEST_MAX_BYTES, Replay, read_settings, serve};
 
 /// The risk providers from which to fetch attestations for a request.
 #[derive(Debug, clap::Args)]
@@ -65,7 +65,18 @@ pub enum RiskProvider {
         file: PathBuf,
     },
     /// Show which past payments would have been flagged.
+    ///
+    /// Baselines follow the verdicts that the payments really had. The command fails if the logs are incomplete.
     Replay(Replay),
+    /// Stop counting one client's unused attestations as outflow, after its token was stolen.
+    ///
+    /// Replace the token and stop the provider first, and run this command as the provider's user. Signed payments
+    /// still count, and other clients keep their holds. If several clients have asked about the same transaction, its
+    /// hold belongs to the first.
+    ///
+    /// The attestations stay valid until they expire, and each counts again once its payment is signed. If the client's
+    /// keys were stolen too, revoke them first.
+    DropHolds(DropHolds),
     /// Read a request from standard input, and print a signed attestation about it.
     ///
     /// The command does not assess the request: it signs the score or verdict that you pass. Use it to test rules, or
@@ -107,6 +118,7 @@ impl RiskProvider {
                 Ok(CommandOutput::success(model.clone(), serde_json::json!({ "model": model })))
             }
             Self::Replay(replay) => replay.run().await,
+            Self::DropHolds(command) => command.run(),
             Self::Sign(sign) => answer_request(|request| sign.attest(request)),
         }
     }

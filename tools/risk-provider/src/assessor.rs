@@ -77,7 +77,10 @@ impl Assessor {
         let Books { db, ledgers } = &mut *self.books.lock();
         let ledger = ledgers.get_mut(&intent.key).ok_or(Refusal::UnknownKey)?;
         if ledger.is_full(&intent.client) {
-            let cause = format!("this client has {HELD_PAYMENTS_MAX} attested payments that are not signed yet");
+            let cause = format!(
+                "this client has {HELD_PAYMENTS_MAX} attested payments that are not signed yet; the provider's \
+                 operator can drop them with `tally risk-provider drop-holds`"
+            );
             return Err(Refusal::Unavailable(cause));
         }
         // The history's time never goes back, so it must not follow a clock that no node has confirmed.

@@ -9,6 +9,7 @@ mod api;
 mod ask;
 mod assessor;
 mod config;
+mod drop_holds;
 mod learner;
 mod ledger;
 mod payments;
@@ -18,6 +19,7 @@ mod state;
 
 pub use ask::Ask;
 pub use config::read_settings;
+pub use drop_holds::DropHolds;
 pub use replay::Replay;
 pub use serve::serve;
 

@@ -24,9 +24,20 @@ const TABLES: &str = "
 
 /// Creates or checks the file. No other provider can use it while the returned lock exists.
 pub(crate) fn open(path: &Path) -> anyhow::Result<(Connection, File)> {
-    let (_, lock) = state_file::lock(path, "tally risk-provider", "stop it first")?;
+    let lock = lock(path)?;
     let db = initialize(path).with_context(|| format!("cannot use the state file {}", path.display()))?;
     Ok((db, lock))
+}
+
+/// Keeps providers from using the file while the returned lock exists. Creates the file if it is missing.
+pub(crate) fn lock(path: &Path) -> anyhow::Result<File> {
+    let (_, lock) = state_file::lock(path, "tally risk-provider", "stop it first")?;
+    Ok(lock)
+}
+
+/// Opens a file that a provider has set up, without locking it.
+pub(crate) fn open_existing(path: &Path) -> anyhow::Result<Connection> {
+    connect(path).and_then(check_format).with_context(|| format!("cannot use the state file {}", path.display()))
 }
 
 /// Opens a further connection, after [`open`].
@@ -42,6 +53,10 @@ fn initialize(path: &Path) -> anyhow::Result<Connection> {
              BEGIN; PRAGMA application_id = {APPLICATION_ID}; PRAGMA user_version = {VERSION}; {TABLES} COMMIT;"
         ))?;
     }
+    check_format(db)
+}
+
+fn check_format(db: Connection) -> anyhow::Result<Connection> {
     let pragma = |name| db.pragma_query_value(None, name, |row| row.get::<_, i32>(0));
     ensure!(pragma("application_id")? == APPLICATION_ID && pragma("user_version")? == VERSION, UNUSABLE);
     Ok(db)

@@ -139,7 +139,8 @@ fn a_client_with_too_many_holds_stops_only_itself() {
         let flood = Request { slot: "flood".into(), payments: vec![payment; HELD_PAYMENTS_MAX] };
         ledgers.get_mut(&intent.key).unwrap().hold(db, &intent.client, flood, Standing::Flagged, site.now).unwrap();
     }
-    assert!(matches!(site.assessor.assess(&intent, site.now), Err(Refusal::Unavailable(_))));
+    let refusal = site.assessor.assess(&intent, site.now);
+    assert!(matches!(refusal, Err(Refusal::Unavailable(cause)) if cause.contains("tally risk-provider drop-holds")));
     assert_eq!(site.verdict(&Intent { client: "payroll".parse().unwrap(), ..intent }), Verdict::Usual);
 }
 
