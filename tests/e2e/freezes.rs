@@ -1,6 +1,8 @@
 //! Freezes on real nodes. One node stops all of them, a node that was down catches up, and a majority lifts the freeze.
 //! No signature is released in between.
 
+mod first_node;
+
 use crate::harness::approvers::poll_request;
 use crate::harness::cluster::{Cluster, ClusterSpec};
 use crate::harness::requests::*;

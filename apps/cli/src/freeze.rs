@@ -3,6 +3,8 @@
 //! The scope of a freeze is one key or the whole cluster. The node that receives a freeze announces it to its peers.
 //! The `told` field of its response lists which peers have acknowledged the announcement, and which have not.
 
+mod impose;
+
 use crate::intents::{IntentStore, RequestArgs};
 use futures_util::future::join_all;
 use serde_json::json;
@@ -73,10 +75,16 @@ impl Freeze {
         let scope = scope(self.key);
         let prepared = store.prepare(&client, RequestParams::freeze(&scope)?.note(&self.note), self.request_id)?;
         let progress = Progress::start(&format!("freezing {scope}"), None);
-        let frozen = client.freeze(&prepared.intent).await;
+        // Only the node that carried out an earlier request knows that its ID is used, or that its freeze is lifted.
+        let is_used_id = |error: &ClientError| {
+            let reason = error.refused().map(|refused| refused.reason);
+            self.request_id.is_some() && matches!(reason, Some(Reason::FreezeNotFound | Reason::RequestIdConflict))
+        };
+        let frozen = impose::at_any_node(&client, &prepared.intent, is_used_id).await;
         drop(progress);
         let frozen = store.finish(&prepared, frozen)?;
-        let unstopped = client.unstopped(&frozen).await;
+        let (frozen, unstopped) = impose::confirm(&client, &prepared.intent, &scope, frozen).await;
+
         let frozen_by = &frozen.freeze.name.by;
         let mut lines = vec![
             match &frozen.rule {
