@@ -10,6 +10,7 @@
 
 mod action_vectors;
 mod calls;
+mod cancelling;
 mod card_vectors;
 mod contract_enums;
 mod files;

@@ -51,6 +51,8 @@ pub struct Script {
     pub proof: Option<v1::GetProofResponse>,
     /// What any freeze does not stop.
     pub unstopped: v1::ListUnstoppedResponse,
+    /// The error for any cancellation.
+    pub cancel_refusal: Option<Reason>,
 }
 
 impl Script {
@@ -167,7 +169,9 @@ impl SigningService for Script {
         &self,
         _: Request<v1::CancelRequestRequest>,
     ) -> Result<Response<v1::CancelRequestResponse>, Status> {
-        Err(Status::unimplemented("not here"))
+        self.refusals.lock().unwrap().extend(self.cancel_refusal.map(|reason| (Code::FailedPrecondition, reason)));
+        let request = self.stored_request.lock().unwrap().clone();
+        self.refusal().map_or(Ok(Response::new(v1::CancelRequestResponse { request })), Err)
     }
 
     async fn batch_sign(
