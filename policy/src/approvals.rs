@@ -213,6 +213,11 @@ impl Bundle {
         self.groups.approver(approver).map(Approver::all_keys)
     }
 
+    /// The approver who has this file-based key.
+    pub fn approver_with_key(&self, key: &VerifyingKey) -> Option<ApproverName> {
+        self.groups.approvers().find(|(_, approver)| approver.keys.contains(key)).map(|(name, _)| name.clone())
+    }
+
     /// Returns the eligible approvers for `requirements` with their file-based keys. Excludes those who operate the
     /// client.
     pub fn approvers(

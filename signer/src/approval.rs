@@ -209,11 +209,7 @@ impl<'a> ApprovalQuery<'a> {
         now: UnixMillis,
     ) -> Result<Approval, Refusal> {
         let target = self.approval_target(bundle);
-        let approval =
-            check_approval(bundle, &target, envelope, now).map_err(|invalid| invalid_approval_refusal(&invalid))?;
-        if contains_pan(Approval::reason(envelope).as_bytes()) {
-            return Err(Refusal::new(Reason::CardInText).with("field", "reason"));
-        }
+        let approval = verify_verdict(bundle, &target, envelope, now)?;
         // The approvers of a rule whose window is too short for this request can reject it, but not approve it.
         let none = match (approval.verdict, target.window) {
             (Verdict::Approve, Some(window)) => Approvals::none().within(window),
@@ -244,6 +240,16 @@ impl<'a> ApprovalQuery<'a> {
             }
         }
         Ok(approval)
+    }
+
+    /// Verifies a rejection by an approver whom the caller knows to have been asked. The present decision does not
+    /// matter, because a later one may permit the request.
+    ///
+    /// # Errors
+    /// A [`Refusal`] if the message is invalid under this bundle, or is no rejection.
+    pub fn check_rejection(&self, bundle: &Bundle, envelope: &Envelope, now: UnixMillis) -> Result<Approval, Refusal> {
+        let rejection = verify_verdict(bundle, &self.approval_target(bundle), envelope, now)?;
+        if rejection.verdict == Verdict::Reject { Ok(rejection) } else { Err(Refusal::malformed("verdict")) }
     }
 
     /// The approvals that the request needs from the start. They determine which approvers it is shown to.
@@ -374,6 +380,20 @@ pub fn new_approvals_batch(
         batch.log_entries.extend(approval_batch.log_entries);
     }
     Ok(batch)
+}
+
+fn verify_verdict(
+    bundle: &Bundle,
+    target: &ApprovalTarget<'_>,
+    envelope: &Envelope,
+    now: UnixMillis,
+) -> Result<Approval, Refusal> {
+    let approval =
+        check_approval(bundle, target, envelope, now).map_err(|invalid| invalid_approval_refusal(&invalid))?;
+    if contains_pan(Approval::reason(envelope).as_bytes()) {
+        return Err(Refusal::new(Reason::CardInText).with("field", "reason"));
+    }
+    Ok(approval)
 }
 
 fn invalid_approval_refusal(invalid: &InvalidApproval) -> Refusal {

@@ -2,6 +2,7 @@
 //! then. A rejection is final on every node.
 
 mod asking;
+pub mod rejecting;
 mod window;
 
 use crate::harness::approvers::*;

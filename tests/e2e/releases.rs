@@ -1,6 +1,8 @@
 //! Mixed versions: a cluster is upgraded node by node from the last release to the current code, and everything keeps
 //! working.
 
+mod rejections;
+
 use crate::harness::admins::{self, ALICE, BOB, TestBundle, wait_active};
 use crate::harness::approvers::{board_message, poll_request, submit_approval, submit_pending, wait_for_signature};
 use crate::harness::cluster::Cluster;

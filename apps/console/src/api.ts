@@ -74,6 +74,8 @@ export interface PendingRequest {
   needs: { rule: string; needed: Quorum[]; missing: Quorum[] }[][];
   approved: string[];
   asked: string[];
+  /** Whether the user is in `asked`, or was earlier. */
+  may_reject: boolean;
   again: boolean;
   /** The expiry time that this user's approval must have. It is before `expires` for the final approval. */
   approval_expires: number;

@@ -329,7 +329,8 @@ async function approvalRequiresTwoConsoles() {
   assert.deepEqual((await cluster.tally(`request show ${id}`)).said, []);
   // The second console detects that the first one obtained a signature for a different request.
   const partial = JSON.parse(Buffer.from(link.split("/").at(-1), "base64url"));
-  const other = { ...partial, requests: [["acme", await cluster.pay(3100, "another")]] };
+  ids.undecided = await cluster.pay(3100, "another");
+  const other = { ...partial, requests: [["acme", ids.undecided]] };
   await dana.open(url(2, `confirm/${Buffer.from(JSON.stringify(other)).toString("base64url")}`));
   await dana.logIn();
   await dana.expectText("The content you signed in the other console differs");
@@ -487,6 +488,23 @@ async function screensRenderInChinese() {
   await trialUser.switchLanguage("English");
 }
 
+async function approverRejectsWhileARuleDenies() {
+  await cluster.tally("policy fetch halt --out 3.bundle");
+  cluster.append("halt/policy.cedar", '@id("halt") forbid (principal, action == Action::"sign", resource);\n');
+  cluster.editFile("halt/tests/small.case.toml", (before) => before.replace('"permit"', '"deny"'));
+  cluster.editFile("halt/bundle.toml", (before) => before.replace(/version = \d+/, "version = 5"));
+  const admins = "--key client/admins/alice.key --key client/admins/bob.key";
+  await cluster.tally(`policy sign halt --previous 3.bundle ${admins} --out 5.bundle`);
+  await cluster.tally("policy propose 5.bundle");
+  await cluster.waitForVersion(5);
+
+  await logInAs("alice", 1, `request/acme/${ids.undecided}`);
+  await trialUser.press("Reject…");
+  await trialUser.fillField("Reason", "wrong payee");
+  await trialUser.press("Confirm rejection");
+  await trialUser.expectText("Rejected by alice: wrong payee");
+}
+
 async function offlineAuditIdentifiesApprovers() {
   await cluster.tally("audit export --out logs");
   await cluster.down();
@@ -531,6 +549,7 @@ const STEPS = [
   operatorVetoesAndFreezes,
   unfreezeNeedsTwoConsoles,
   screensRenderInChinese,
+  approverRejectsWhileARuleDenies,
   offlineAuditIdentifiesApprovers,
   everyScreenShowsTheBundlesExpiry,
 ];

@@ -6,7 +6,7 @@ use crate::error::ClientError;
 use crate::response::{self, PendingDetails, PendingInfo};
 use crate::timeouts::READ;
 use tally_domain::RequestId;
-use tally_domain::dsse::Envelope;
+use tally_domain::dsse::{Envelope, VerifyingKey};
 use tally_proto::v1;
 use tally_proto::v1::approval_service_client::ApprovalServiceClient;
 
@@ -39,7 +39,7 @@ impl Client {
     /// # Errors
     /// [`ClientError`].
     pub async fn summary(&self, id: RequestId) -> Result<PendingInfo, ClientError> {
-        self.get_summary(id, false).await.map(|details| details.request)
+        self.get_summary(id, false, None).await.map(|details| details.request)
     }
 
     /// Like [`Client::summary`], with the facts that the summary of an older edition lacks.
@@ -47,12 +47,27 @@ impl Client {
     /// # Errors
     /// [`ClientError`].
     pub async fn pending_details(&self, id: RequestId) -> Result<PendingDetails, ClientError> {
-        self.get_summary(id, true).await
+        self.get_summary(id, true, None).await
     }
 
-    async fn get_summary(&self, id: RequestId, with_unsigned_facts: bool) -> Result<PendingDetails, ClientError> {
+    /// Like [`Client::summary`], for an approver who wants to reject the request. The approvers include the owner of
+    /// `key` if they were asked earlier, whatever the policy decides now. Nodes before version 0.5 do not add them.
+    ///
+    /// # Errors
+    /// [`ClientError`].
+    pub async fn summary_for_rejection(&self, id: RequestId, key: &VerifyingKey) -> Result<PendingInfo, ClientError> {
+        self.get_summary(id, false, Some(key)).await.map(|details| details.request)
+    }
+
+    async fn get_summary(
+        &self,
+        id: RequestId,
+        with_unsigned_facts: bool,
+        rejecting_key: Option<&VerifyingKey>,
+    ) -> Result<PendingDetails, ClientError> {
+        let rejecting_key = rejecting_key.map(ToString::to_string).unwrap_or_default();
         let tenant = self.profile().tenant.to_string();
-        let request = v1::GetSummaryRequest { tenant, request_id: id.0.to_vec(), with_unsigned_facts };
+        let request = v1::GetSummaryRequest { tenant, request_id: id.0.to_vec(), with_unsigned_facts, rejecting_key };
         let send = |c, r: v1::GetSummaryRequest| async move {
             ApprovalServiceClient::new(c).max_decoding_message_size(SUMMARY_MAX_BYTES).get_summary(r).await
         };

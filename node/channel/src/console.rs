@@ -143,6 +143,8 @@ pub struct ForApprover {
     pub approval_expires_ms: u64,
     /// Whether the node has an approval of the user, which may no longer count.
     pub had_approved: bool,
+    /// Whether the user is asked about the request, or was asked earlier.
+    pub may_reject: bool,
     pub simulation: Option<Proto<v1::Judgement>>,
 }
 

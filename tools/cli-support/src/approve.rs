@@ -1,8 +1,9 @@
 //! `tally approve`, `tally reject` and `tally approvals`. The approver sees a summary that each node decodes
-//! independently. Nothing is signed if two nodes disagree or too few respond.
+//! independently. No approval is signed if two nodes disagree or too few respond.
 
 mod agree;
 mod approver;
+mod reject;
 mod show;
 
 pub use show::{Approvals, decision_lines, pending_lines, unsigned_lines};
@@ -12,11 +13,12 @@ use crate::output::{CommandOutput, UsageError, field};
 use agree::{AgreedView, NodeResponse, agreed_view, median};
 use anyhow::{Context as _, bail};
 use approver::ApproverStatus;
+use reject::Rejection;
 use serde_json::json;
 use std::io::{BufRead as _, IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
 use tally_client::{ApprovalInfo, Client, ClientError, PendingInfo, signing_key};
-use tally_domain::approval::{APPROVAL_TYPE, ExtendedWindow, Verdict};
+use tally_domain::approval::{ExtendedWindow, Verdict};
 use tally_domain::dsse::{Envelope, SigningKey};
 use tally_domain::{Approval, ApproverName, RequestId, UnixMillis};
 
@@ -57,19 +59,36 @@ struct DecisionArgs {
 impl Approve {
     /// Runs the command.
     pub async fn run(self, client: &Client) -> anyhow::Result<CommandOutput> {
-        self.asked.run(client, Verdict::Approve, "").await
+        let key = self.asked.signing_key()?;
+        let view = agreed_view(client, self.asked.id).await?;
+        let approver = match approver::identify(&view, &key.verifying_key(), Verdict::Approve)? {
+            ApproverStatus::Undecided(approver) => approver,
+            ApproverStatus::AlreadyDecided(earlier_decision) => return Ok(render_repeated(&view, &earlier_decision)),
+        };
+
+        if !self.asked.yes {
+            confirm(&view.lines(), Verdict::Approve)?;
+        }
+        let submission = sign(client, &view, &approver, &key, Verdict::Approve).await?;
+        Ok(render(format!("APPROVED by {approver}"), &view, &approver, Verdict::Approve, &submission))
     }
 }
 
 impl Reject {
     /// Runs the command.
     pub async fn run(self, client: &Client) -> anyhow::Result<CommandOutput> {
-        self.asked.run(client, Verdict::Reject, &self.reason.unwrap_or_default()).await
+        let key = self.asked.signing_key()?;
+        let rejection = Rejection::prepare(client, self.asked.id, &key).await?;
+        if !self.asked.yes {
+            confirm(&rejection.lines(), Verdict::Reject)?;
+        }
+        rejection.submit(client, &key, &self.reason.unwrap_or_default()).await
     }
 }
 
 impl DecisionArgs {
-    async fn run(self, client: &Client, verdict: Verdict, reason: &str) -> anyhow::Result<CommandOutput> {
+    /// Reads the approver's key. Fails early if the decision could not be confirmed.
+    fn signing_key(&self) -> anyhow::Result<SigningKey> {
         let key = signing_key(&self.key).map_err(ClientError::from)?;
         if !self.yes && !std::io::stdin().is_terminal() {
             return Err(UsageError(
@@ -79,16 +98,7 @@ impl DecisionArgs {
             )
             .into());
         }
-        let view = agreed_view(client, self.id).await?;
-        let approver = match approver::identify(&view, &key.verifying_key(), verdict)? {
-            ApproverStatus::Undecided(approver) => approver,
-            ApproverStatus::AlreadyDecided(earlier_decision) => return Ok(render_repeated(&view, &earlier_decision)),
-        };
-        if !self.yes {
-            confirm(&view, verdict)?;
-        }
-        let submission = sign(client, &view, &approver, &key, verdict, reason).await?;
-        Ok(render(&view, &approver, verdict, &submission))
+        Ok(key)
     }
 }
 
@@ -97,7 +107,7 @@ pub async fn decide(client: &Client, id: RequestId, key: &Path, verdict: Verdict
     let key = signing_key(key).map_err(ClientError::from)?;
     let view = agreed_view(client, id).await?;
     if let ApproverStatus::Undecided(approver) = approver::identify(&view, &key.verifying_key(), verdict)? {
-        sign(client, &view, &approver, &key, verdict, "").await?;
+        sign(client, &view, &approver, &key, verdict).await?;
     }
     Ok(view)
 }
@@ -108,10 +118,9 @@ async fn sign(
     approver: &ApproverName,
     key: &SigningKey,
     verdict: Verdict,
-    reason: &str,
 ) -> anyhow::Result<Submission> {
     let approval = build_approval(client, &view.request, approver.clone(), verdict);
-    let mut responses = submit(client, &key.seal(APPROVAL_TYPE, approval.to_bytes_with_reason(reason))).await;
+    let mut responses = submit(client, &approval.sign(key)).await;
     if let Some(expires_at) = final_expiry(&responses).filter(|_| verdict == Verdict::Approve) {
         responses = submit(client, &Approval { expires_at, ..approval }.sign(key)).await;
     }
@@ -152,10 +161,10 @@ fn verb(verdict: Verdict) -> &'static str {
     }
 }
 
-fn confirm(view: &AgreedView, verdict: Verdict) -> anyhow::Result<()> {
+fn confirm(lines: &[String], verdict: Verdict) -> anyhow::Result<()> {
     let mut err = std::io::stderr().lock();
     let verb = verb(verdict);
-    let lines = view.lines().join("\n");
+    let lines = lines.join("\n");
     write!(err, "{lines}\nTo {verb} exactly this, type `{verb}`: ").context("cannot write the confirmation prompt")?;
     err.flush().context("cannot write the confirmation prompt")?;
     let mut response = String::new();
@@ -211,11 +220,13 @@ fn summarize(responses: Vec<NodeResponse>) -> anyhow::Result<Submission> {
     }
 }
 
-fn render(view: &AgreedView, approver: &ApproverName, verdict: Verdict, submission: &Submission) -> CommandOutput {
-    let headline = match verdict {
-        Verdict::Approve => format!("APPROVED by {approver}"),
-        Verdict::Reject => format!("REJECTED by {approver}; the rejection is final"),
-    };
+fn render(
+    headline: String,
+    view: &AgreedView,
+    approver: &ApproverName,
+    verdict: Verdict,
+    submission: &Submission,
+) -> CommandOutput {
     let mut lines = vec![headline];
     lines.extend(view.lines());
     lines.push(field("accepted by", submission.accepted_by.join(", ")));

@@ -29,7 +29,9 @@ function decision(session: Session, request: PendingRequest): Child {
   const approval = new StatusArea();
   const rejection = new StatusArea();
   const reason = h("input", { required: "" });
-  const canApprove = request.state === "waiting" && !request.approved.includes(session.me.person);
+  const { person } = session.me;
+  const isAsked = request.state === "waiting" && request.asked.includes(person);
+  const canApprove = isAsked && !request.approved.includes(person);
   const open = h("button", { type: "button", class: "danger" }, t("approvalReject"));
   const back = h("button", { type: "button" }, t("approvalBack"));
   const approveButton = approval.button(t("approve"), "primary", () => approve(session, [request], approval));
@@ -74,10 +76,8 @@ function cancelForm(session: Session, request: PendingRequest): Child {
 /** `request.text` must be complete. */
 export function pendingDetail(session: Session, request: PendingRequest): HTMLElement {
   const { person, clients } = session.me;
-  const isApprover = request.asked.includes(person);
+  const isApprover = request.asked.includes(person) || request.may_reject;
   const operates = clients.some(({ id }) => id === request.client);
-  // An approved request that is held up, for example by a limit, can still be rejected.
-  const isBeingSigned = request.state === "approved" && !request.reason && !request.stopped;
   return h(
     "article",
     "card pending",
@@ -86,6 +86,6 @@ export function pendingDetail(session: Session, request: PendingRequest): HTMLEl
       notice("warn", t("approvalNotSigned"), t("sentenceGap"), tryTranslate(request.reason) ?? request.reason),
     !isApprover && h("p", "soft", t(operates ? "approvalYouOperate" : "approvalNotApprover")),
     operates && cancelForm(session, request),
-    isApprover && !isBeingSigned && decision(session, request),
+    isApprover && decision(session, request),
   );
 }

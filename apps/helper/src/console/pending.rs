@@ -90,6 +90,8 @@ struct Pending {
     reason: String,
     needs: Vec<Vec<Path>>,
     asked: Vec<String>,
+    /// Whether the user is in `asked`, or was earlier.
+    may_reject: bool,
     approved: Vec<String>,
     /// Whether the user's earlier approval no longer counts.
     again: bool,
@@ -184,7 +186,7 @@ pub async fn list(console: &Console, user: &ConsoleUser, Page { offset, limit }:
 pub async fn get(console: &Console, user: &ConsoleUser, request: RequestRef) -> ApiResult<Request> {
     let name = request.parse()?;
     let pending = fetch(console, user, &name).await?;
-    let may_decide = pending.as_ref().is_some_and(|pending| is_approver(pending, user));
+    let may_decide = pending.as_ref().is_some_and(|pending| pending.may_reject);
     let scope = if may_decide { Scope::All } else { Scope::ConsoleUser(user.access.clone()) };
     let bundle = user.bundle.clone();
     let lookup = search::query(&console.search, move |index, _| {
@@ -247,6 +249,7 @@ fn describe(user: &ConsoleUser, id: RequestId, reply: ForApprover) -> Pending {
         reason: pending.reason,
         needs: pending.needs.iter().map(|need| need.paths.iter().map(path).collect()).collect(),
         asked: pending.approvers.into_iter().map(|approver| approver.person).collect(),
+        may_reject: reply.may_reject,
         again: reply.had_approved && !approved.contains(&user.user_name.to_string()),
         approved,
         limits: simulation.charges.into_iter().map(charge).collect(),

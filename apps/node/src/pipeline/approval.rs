@@ -5,13 +5,15 @@
 //! A pending request's origin node (`owner` on the wire) is the node to which the client sent it.
 
 pub mod administration;
+mod asked;
 pub mod cancel;
 mod gossip;
 mod view;
 mod window;
 
+pub use asked::may_reject;
 pub use gossip::{broadcast_result, broadcast_result_except, deliver_result, gossip_pending, on_announcement};
-pub use view::{list_ended, list_pending, view, view_for_approver, with_approvals, with_pending_state};
+pub use view::{add_if_asked, list_ended, list_pending, view, view_for_approver, with_approvals, with_pending_state};
 pub use window::approval_expiry;
 
 use crate::clock::now;
@@ -23,11 +25,12 @@ use crate::telemetry::causes::tampered;
 use prost::Message as _;
 use std::sync::Arc;
 use tally_audit::event::{EventBody, IntentSender};
-use tally_domain::approval::ExtendedWindow;
+use tally_domain::approval::{ExtendedWindow, Verdict};
 use tally_domain::dsse::Envelope;
+use tally_domain::facts::Facts;
 use tally_domain::intent::Pending;
 use tally_domain::key::end::RetirementCertificate;
-use tally_domain::{Action, Approval, EditionRule, NodeName, Quorum, Reason, Refusal, RequestId, Tenant, UnixMillis};
+use tally_domain::{Action, Approval, Edition, NodeName, Quorum, Reason, Refusal, RequestId, Tenant, UnixMillis};
 use tally_ports::store::{ApprovalRow, PendingApprovalRow, RequestRow, RequestState, WriteBatch};
 use tally_signer::administration::AdminRequest;
 use tally_signer::admit::{self, SignRequest, VerifiedIntent};
@@ -87,6 +90,15 @@ impl DecodedRequest {
             Self::KeyRetirement(verified, ..) | Self::Shares(verified, ..) | Self::Administration(verified, ..) => {
                 verified
             }
+        }
+    }
+
+    /// The facts of a request to sign, as another edition decodes them.
+    fn facts_under(&self, edition: Edition) -> Option<Result<Facts, Refusal>> {
+        match self {
+            Self::Threshold(request) => Some(request.facts_under(edition)),
+            Self::Hsm(request) => Some(request.facts_under(edition)),
+            _ => None,
         }
     }
 
@@ -184,9 +196,7 @@ pub async fn decide_with_approvals<T>(
     let intent = verified.intent();
     cancel::check_not_cancelled(ctx, &intent.tenant, intent.request_id)?;
     // A rejection holds even if a new bundle requires no approval. For signatures, the store enforces that.
-    if !matches!(intent.action, Action::Sign | Action::Tokenize)
-        && ctx.bundle().edition().has(EditionRule::FinalRejections)
-    {
+    if !matches!(intent.action, Action::Sign | Action::Tokenize) {
         check_not_rejected(&stored_approvals(ctx, &intent.tenant, intent.request_id)?)?;
     }
     let approvals_required = match decide(verified.clone()) {
@@ -369,12 +379,28 @@ async fn accept_approval(ctx: &Arc<Pipeline>, row: &PendingApprovalRow, envelope
     }
     let accept = async {
         let decoded = decode_row(ctx, row).await?;
+        let is_asked_rejection = match Approval::read_unverified(envelope) {
+            Ok(claimed) if claimed.verdict == Verdict::Reject => {
+                asked::was_asked(ctx, &decoded, &claimed.approver).await?
+            }
+            _ => false,
+        };
+
         let _lock = ctx.approvals.write_lock().await;
         let stored = stored_approvals(ctx, &row.tenant, row.request)?;
         if is_duplicate(&stored) {
             return Ok(false);
         }
-        let approval = decoded.policy_query().check(&ctx.bundle(), envelope, &stored, now())?;
+        let approval = if is_asked_rejection {
+            decoded.policy_query().check_rejection(&ctx.bundle(), envelope, now())?
+        } else {
+            decoded.policy_query().check(&ctx.bundle(), envelope, &stored, now())?
+        };
+        // The store keeps an approver's first rejection, so nodes with different ones would exchange them forever.
+        if stored.iter().any(|earlier| earlier.verdict == Verdict::Reject && earlier.approver == approval.approver) {
+            return Ok(false);
+        }
+
         let batch = verdict_batch(&approval, envelope, &ctx.boot, now());
         commit(ctx, window::with_deadline(ctx, decoded.verified().intent(), batch)?).await?;
         tracing::info!(person = %approval.approver, verdict = ?approval.verdict, "an approver's decision was recorded");

@@ -5,12 +5,13 @@
 //! lists the approvals and rejections.
 
 use super::show::{summary_lines, unsigned_lines};
+use crate::every_node::Answer;
 use crate::output::field;
 use anyhow::{bail, ensure};
 use futures_util::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use tally_client::{ApprovalInfo, Client, ClientError, PendingDetails, PendingInfo, Refused};
-use tally_domain::{Reason, RequestId, UnixMillis};
+use tally_domain::{Reason, RequestId, Tenant, UnixMillis};
 use tally_policy::summary_digest;
 
 /// The height of a small terminal, in lines.
@@ -24,7 +25,8 @@ pub struct AgreedView {
     pub endpoint: String,
     /// The approvers' decisions, merged from all nodes, because one node may not have received them all yet.
     pub decisions: Vec<ApprovalInfo>,
-    nodes: Vec<String>,
+    /// The nodes that share the view.
+    pub nodes: Vec<String>,
     unavailable: Vec<String>,
     /// Each version of the facts that the summary lacks, with the nodes that report it. Nobody signs them and older
     /// nodes report none, so the nodes need not agree.
@@ -83,8 +85,7 @@ fn agree(responses: Vec<NodeResponse>) -> anyhow::Result<AgreedView> {
     let mut finished = None;
     for (endpoint, response) in responses {
         match response {
-            // No node's text may send control characters to the terminal.
-            Ok(pending) if pending.summary.chars().any(|c| c.is_control() && c != '\n') => {
+            Ok(pending) if has_control_characters(&pending.summary) => {
                 bail!(
                     "{endpoint} shows a request summary with control characters; do not approve the request, and \
                      notify that node's operator"
@@ -142,6 +143,44 @@ fn agree(responses: Vec<NodeResponse>) -> anyhow::Result<AgreedView> {
         unavailable,
         unsigned: BTreeMap::new(),
     })
+}
+
+/// Groups the nodes by what they show, with the largest group first. Omits answers that no honest node would give.
+pub fn distinct_views(answers: &[Answer<PendingInfo>], tenant: &Tenant, id: RequestId) -> Vec<AgreedView> {
+    let mut views = Vec::<AgreedView>::new();
+    for answer in answers {
+        let Ok(shown) = &answer.result else { continue };
+        let is_intact =
+            summary_digest(&shown.summary) == shown.summary_digest && !has_control_characters(&shown.summary);
+        if !is_intact || shown.tenant != *tenant || shown.request_id != id {
+            continue;
+        }
+
+        let is_same = |other: &PendingInfo| {
+            ensure_same(other, shown).is_ok()
+                && other.signers == shown.signers
+                && other.approvers == shown.approvers
+                && other.initiators == shown.initiators
+        };
+        match views.iter_mut().find(|view| is_same(&view.request)) {
+            Some(view) => view.nodes.push(shown.node.to_string()),
+            None => views.push(AgreedView {
+                request: shown.clone(),
+                endpoint: answer.endpoint.clone(),
+                decisions: shown.said.clone(),
+                nodes: vec![shown.node.to_string()],
+                unavailable: Vec::new(),
+                unsigned: BTreeMap::new(),
+            }),
+        }
+    }
+    views.sort_by_key(|view| std::cmp::Reverse(view.count()));
+    views
+}
+
+/// No node's text may send control characters to the terminal.
+fn has_control_characters(summary: &str) -> bool {
+    summary.chars().any(|c| c.is_control() && c != '\n')
 }
 
 /// The lower median of the times that nodes report. Only a majority of them can make it later.

@@ -18,6 +18,16 @@ pub enum ApproverStatus {
     AlreadyDecided(Box<ApprovalInfo>),
 }
 
+impl ApproverStatus {
+    /// The approver.
+    pub fn name(&self) -> &ApproverName {
+        match self {
+            Self::Undecided(approver) => approver,
+            Self::AlreadyDecided(decision) => &decision.person,
+        }
+    }
+}
+
 /// Looks up the key's owner in the nodes' response. Trusting that response is safe, because a wrong name only produces
 /// an invalid approval.
 ///
@@ -33,17 +43,7 @@ pub fn identify(view: &AgreedView, key: &VerifyingKey, verdict: Verdict) -> Resu
         let details = [("person", approver.to_string()), ("operates", pending.client.to_string())];
         return Err(refused(view, Reason::ApprovalInitiator, Code::PermissionDenied, details));
     }
-    // A denied request lists no approvers, so report the denial instead of `NOT_AN_APPROVER`.
-    if let Some(reason) = pending.reason.as_deref().filter(|_| pending.state == "denied").and_then(Reason::parse) {
-        let denial =
-            format!("policy has denied it since it began to wait; see: tally policy explain {}", pending.request_id);
-        return Err(refused(view, reason, Code::PermissionDenied, [("detail", denial)]));
-    }
-    let Some(approver) = find_key_holder(&pending.approvers) else {
-        let eligible: Vec<_> = pending.approvers.iter().map(|(approver, _)| approver.as_str()).collect();
-        let details = [("key", key.to_string()), ("asked", eligible.join(", "))];
-        return Err(refused(view, Reason::NotAnApprover, Code::PermissionDenied, details));
-    };
+    let approver = find_key_holder(&pending.approvers).ok_or_else(|| not_listed(view, key, verdict))?;
     let Some(earlier_decision) =
         view.decisions.iter().find(|s| s.person == approver && s.verdict == verdict_name(verdict))
     else {
@@ -58,6 +58,32 @@ pub fn identify(view: &AgreedView, key: &VerifyingKey, verdict: Verdict) -> Resu
     }
 }
 
+/// The error for a key that is not among those of the approvers.
+fn not_listed(view: &AgreedView, key: &VerifyingKey, verdict: Verdict) -> ClientError {
+    let pending = &view.request;
+    let id = pending.request_id;
+
+    // A denied request lists no approvers, so report the denial instead of `NOT_AN_APPROVER`.
+    let denial = pending.reason.as_deref().filter(|_| pending.state == "denied").and_then(Reason::parse);
+    let mut details = if denial.is_some() {
+        vec![("detail", format!("policy has denied it since it began to wait; see: tally policy explain {id}"))]
+    } else {
+        let eligible: Vec<_> = pending.approvers.iter().map(|(approver, _)| approver.as_str()).collect();
+        vec![("key", key.to_string()), ("asked", eligible.join(", "))]
+    };
+
+    if verdict == Verdict::Reject {
+        let advice = format!(
+            "{} could still sign it, and a node before 0.5.0 accepts a rejection only from those whom the policy asks \
+             now; cancel it as client {}: tally request cancel {id}",
+            view.nodes.join(", "),
+            pending.client
+        );
+        details.push(("advice", advice));
+    }
+    refused(view, denial.unwrap_or(Reason::NotAnApprover), Code::PermissionDenied, details)
+}
+
 /// Returns the string that nodes use for a verdict.
 pub fn verdict_name(verdict: Verdict) -> &'static str {
     match verdict {
@@ -67,7 +93,12 @@ pub fn verdict_name(verdict: Verdict) -> &'static str {
 }
 
 /// Builds locally the error that a node would return.
-fn refused<const N: usize>(view: &AgreedView, reason: Reason, code: Code, details: [(&str, String); N]) -> ClientError {
+fn refused(
+    view: &AgreedView,
+    reason: Reason,
+    code: Code,
+    details: impl IntoIterator<Item = (&'static str, String)>,
+) -> ClientError {
     let metadata: BTreeMap<_, _> = details.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
     let endpoint = view.endpoint.clone();
     ClientError::Refused(Box::new(Refused { endpoint, reason, code, metadata, retry_after: None }))

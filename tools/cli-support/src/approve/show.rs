@@ -4,16 +4,17 @@
 //! rule that could permit the request, with the number of approvals still missing from each group.
 
 use crate::clock::now;
+use crate::every_node::ask;
 use crate::formatting::{remaining_time, utc};
 use crate::output::{CommandOutput, Printer, field, merge};
-use futures_util::future::join_all;
 use serde_json::json;
 use std::collections::BTreeMap;
-use tally_client::{ApprovalInfo, Client, PathInfo, PendingInfo};
-use tally_domain::{RequestId, UnixMillis};
+use tally_client::{ApprovalInfo, Client, PathInfo, PendingDetails, PendingInfo};
+use tally_domain::{Digest, RequestId, UnixMillis};
+use tally_policy::summary_digest;
 
-/// The facts that the summary of each request lacks.
-type UnsignedFacts = BTreeMap<RequestId, String>;
+/// The facts that the summary of each intent lacks.
+type UnsignedFacts = BTreeMap<Digest, String>;
 
 /// The beginning of a payment file's headline.
 const PAYMENT_FILE: &str = "payment file";
@@ -30,22 +31,34 @@ impl Approvals {
     /// Lists the requests known to any endpoint. JSON output also includes each request's summary and approvers.
     pub async fn run(self, client: &Client, out: Printer) -> anyhow::Result<CommandOutput> {
         let now = crate::clock::now();
-        let (mut listed, finished): (Vec<_>, Vec<_>) =
-            all_requests(client, self.all).await?.into_iter().partition(|p| is_pending(p, now));
-        let omitted = if self.all { 0 } else { finished.len() };
-        if self.all {
-            listed.extend(finished);
-        }
+        let Lists { views, silent } = fetch_lists(client, self.all).await?;
+
+        let mut listed = Vec::new();
+        let mut omitted = 0;
         let mut unsigned = UnsignedFacts::new();
-        for request in listed.iter_mut().filter(|request| out.is_json() || now < request.expires_at) {
+        for views in views.values() {
+            let Some(mut request) = most_open(views, now).cloned() else { continue };
+            if !self.all && !is_pending(&request, now) {
+                omitted += 1;
+                continue;
+            }
             // A request that has just ended is listed without these details.
-            if let Ok(details) = client.pending_details(request.request_id).await {
+            if (out.is_json() || now < request.expires_at)
+                && let Some(details) = fetch_details(views, &request).await
+            {
                 request.summary = details.request.summary;
                 request.approvers = details.request.approvers;
-                unsigned.insert(request.request_id, details.unsigned_facts);
+                unsigned.insert(request.intent_digest, details.unsigned_facts);
             }
+            listed.push(request);
         }
-        Ok(listing(&listed, &unsigned, omitted, now))
+        listed.sort_by_key(|request| (!is_pending(request, now), request.expires_at));
+
+        let output = listing(&listed, &unsigned, omitted, now).with_members(json!({ "silent": silent }));
+        if silent.is_empty() {
+            return Ok(output);
+        }
+        Ok(output.append_if_success(&field("silent", format!("{}; more may be pending there", silent.join(", ")))))
     }
 }
 
@@ -55,7 +68,7 @@ fn is_pending(p: &PendingInfo, now: UnixMillis) -> bool {
 }
 
 fn listing(listed: &[PendingInfo], unsigned: &UnsignedFacts, omitted: usize, now: UnixMillis) -> CommandOutput {
-    let facts = |p: &PendingInfo| unsigned.get(&p.request_id).map_or("", String::as_str);
+    let facts = |p: &PendingInfo| unsigned.get(&p.intent_digest).map_or("", String::as_str);
     let row = |p: &PendingInfo| format!("{}  {}", line(p, now), gist(&p.summary, facts(p))).trim_end().to_owned();
     let mut lines: Vec<_> = listed.iter().map(row).collect();
     if lines.is_empty() {
@@ -68,32 +81,59 @@ fn listing(listed: &[PendingInfo], unsigned: &UnsignedFacts, omitted: usize, now
     CommandOutput::success(lines.join("\n"), json!({ "requests": requests, "left_out": omitted }))
 }
 
-async fn all_requests(client: &Client, include_ended: bool) -> anyhow::Result<Vec<PendingInfo>> {
-    let nodes = (0..client.endpoints().count()).filter_map(|i| client.only(i));
-    let fetch = async |one: Client| {
-        if include_ended { one.once().pending_and_ended().await } else { one.once().pending().await }
-    };
-    let responses = join_all(nodes.map(fetch)).await;
-    let mut merged = BTreeMap::new();
-    let mut any_responded = false;
-    let mut last_error = None;
-    for response in responses {
-        match response {
-            Ok(pending) => {
-                any_responded = true;
-                for one in pending {
-                    merged.entry((one.request_id, one.intent_digest)).or_insert(one);
+/// The requests that the nodes list.
+#[derive(Default)]
+struct Lists {
+    /// The views of each intent, each with the node that shows it.
+    views: BTreeMap<(RequestId, Digest), Vec<(Client, PendingInfo)>>,
+    /// The endpoints that gave no list.
+    silent: Vec<String>,
+}
+
+/// Fails if no node answers.
+async fn fetch_lists(client: &Client, include_ended: bool) -> anyhow::Result<Lists> {
+    let fetch =
+        |node: Client| async move { if include_ended { node.pending_and_ended().await } else { node.pending().await } };
+    let answers = ask(client, fetch).await;
+    let any_responded = answers.iter().any(|answer| answer.result.is_ok());
+
+    let mut lists = Lists::default();
+    for answer in answers {
+        match answer.result {
+            Ok(views) => {
+                for view in views {
+                    let intent = (view.request_id, view.intent_digest);
+                    lists.views.entry(intent).or_default().push((answer.node.clone(), view));
                 }
             }
-            Err(error) => last_error = Some(error),
+            Err(_) if any_responded => lists.silent.push(answer.endpoint),
+            Err(error) => return Err(error.into()),
         }
     }
-    if let Some(error) = last_error.filter(|_| !any_responded) {
-        return Err(error.into());
+    Ok(lists)
+}
+
+/// Chooses the view that is closest to a signature, so that no node can hide a request that others would sign. Among
+/// those, it chooses the text that most nodes show.
+fn most_open<Node>(views: &[(Node, PendingInfo)], now: UnixMillis) -> Option<&PendingInfo> {
+    let all = || views.iter().map(|(_, view)| view);
+    all().rev().max_by_key(|view| {
+        let may_be_permitted_later = view.state == "denied" && now < view.expires_at;
+        let same_text = all().filter(|other| other.summary_digest == view.summary_digest).count();
+        (is_pending(view, now), may_be_permitted_later, same_text)
+    })
+}
+
+/// Fetches the text of exactly this view. Another node may hold another intent under its ID.
+async fn fetch_details(views: &[(Client, PendingInfo)], request: &PendingInfo) -> Option<PendingDetails> {
+    for (node, _) in views {
+        match node.pending_details(request.request_id).await {
+            Ok(details) if summary_digest(&details.request.summary) == request.summary_digest => return Some(details),
+            Err(_) if request.expires_at <= now() => return None,
+            _ => {}
+        }
     }
-    let mut requests: Vec<_> = merged.into_values().collect();
-    requests.sort_by_key(|request| request.expires_at);
-    Ok(requests)
+    None
 }
 
 /// Shortens a summary to its first payment or allowance, or else to its headline, and adds what risk providers say.
@@ -253,6 +293,16 @@ mod tests {
         assert!(!is_pending(&request("expired", 11), now) && line(&request("expired", 11), now).ends_with("expired"));
         for state in ["rejected", "cancelled"] {
             assert!(line(&request(state, 10), now).ends_with(state));
+        }
+    }
+
+    #[test]
+    fn first_node_can_neither_hide_a_request_nor_change_its_text() {
+        let honest = request("waiting", 11);
+        let other_text = PendingInfo { summary_digest: summary_digest("pay eve"), ..honest.clone() };
+        for first in [request("rejected", 11), request("denied", 11), request("waiting", 10), other_text] {
+            let views = [first, honest.clone(), honest.clone()].map(|view| ((), view));
+            assert_eq!(most_open(&views, UnixMillis(10)), Some(&honest));
         }
     }
 

@@ -58,7 +58,11 @@ impl ApprovalApi {
             true => approval::view_for_approver(&self.0, &row).await,
             false => approval::view(&self.0, &row).await,
         };
-        Ok(Response::new(v1::GetSummaryResponse { request: Some(request.map_err(|r| status(&r))?) }))
+        let mut request = request.map_err(|r| status(&r))?;
+        if !params.rejecting_key.is_empty() {
+            approval::add_if_asked(&self.0, &row, &params.rejecting_key, &mut request).await.map_err(|r| status(&r))?;
+        }
+        Ok(Response::new(v1::GetSummaryResponse { request: Some(request) }))
     }
 
     async fn submit_approval(

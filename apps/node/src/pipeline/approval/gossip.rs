@@ -14,12 +14,14 @@ use crate::timings::timings;
 use prost::Message as _;
 use std::sync::Arc;
 use tally_audit::event::IntentSender;
+use tally_domain::approval::Verdict;
 use tally_domain::dsse::Envelope;
 use tally_domain::intent::Pending;
-use tally_domain::{NodeName, Reason, Refusal};
+use tally_domain::{Approval, NodeName, Reason, Refusal};
 use tally_ports::store::{PendingApprovalRow, RequestState};
 use tally_proto::v1;
 use tally_signer::admit::{self, VerifiedIntent};
+use tally_signer::approval::check_not_rejected;
 use tally_signer::lead::Audience;
 
 /// Maximum approvals and rejections per message: one of each for the maximum number of approvers.
@@ -191,8 +193,10 @@ pub async fn on_announcement(
     let mut has_changed = !is_known && request::offload(ctx, intent, accept).await?;
     let ack = v1::AnnounceApprovalResponse::default();
     let Some(row) = pending_row(ctx, &name.0, name.1)? else { return Ok((ack, None)) };
+    let mut peer_has_rejection = false;
     for envelope in request.said {
         let envelope = wire::envelope_from_proto(Some(envelope))?;
+        peer_has_rejection |= Approval::read_unverified(&envelope).is_ok_and(|said| said.verdict == Verdict::Reject);
         match accept_approval(ctx, &row, &envelope).await {
             Ok(is_new) => has_changed |= is_new,
             // Only a storage error fails the call. An approval refused here may be valid at the peer, whose clock or
@@ -203,7 +207,11 @@ pub async fn on_announcement(
             }
         }
     }
-    if has_changed {
+
+    // A peer acknowledges even a rejection that it refuses. It may accept it now, after an update or a new bundle.
+    let peer_lacks_rejection =
+        !peer_has_rejection && check_not_rejected(&stored_approvals(ctx, &name.0, name.1)?).is_err();
+    if has_changed || peer_lacks_rejection {
         ctx.approvals.mark_changed(&name);
         // Forward it, because the peer may crash before it has reached every node.
         gossip_pending(ctx);

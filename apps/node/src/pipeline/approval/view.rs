@@ -7,6 +7,7 @@ use crate::pipeline::state::Pipeline;
 use crate::pipeline::state::approvals::SigningFailure;
 use std::sync::Arc;
 use tally_domain::approval::Verdict;
+use tally_domain::dsse::VerifyingKey;
 use tally_domain::{Approval, EditionRule, Reason, Refusal, Tenant, passkey};
 use tally_policy::{ApprovalPath, ApprovalRequirement, Quorum};
 use tally_ports::store::{ApprovalRow, PendingApprovalRow};
@@ -33,14 +34,30 @@ pub async fn view_for_approver(ctx: &Arc<Pipeline>, row: &PendingApprovalRow) ->
     let approvals = stored_approvals(ctx, &row.tenant, row.request)?;
     let encode = async {
         let decoded = decode_row(ctx, row).await?;
-        let unsigned_facts = decoded.policy_query().unsigned_facts(&ctx.bundle(), |edition| match &decoded {
-            DecodedRequest::Threshold(request) => Some(request.facts_under(edition)),
-            DecodedRequest::Hsm(request) => Some(request.facts_under(edition)),
-            _ => None,
-        });
+        let unsigned_facts =
+            decoded.policy_query().unsigned_facts(&ctx.bundle(), |edition| decoded.facts_under(edition));
         Ok(v1::PendingRequest { unsigned_facts, ..pending_to_proto(ctx, row, &decoded, &approvals) })
     };
     offload_for_row(ctx, row, encode).await
+}
+
+/// Adds the owner of a key to a view's approvers, if they were asked earlier and may therefore reject the request.
+///
+/// # Errors
+/// `MALFORMED`; as [`super::may_reject`].
+pub async fn add_if_asked(
+    ctx: &Arc<Pipeline>,
+    row: &PendingApprovalRow,
+    key: &str,
+    view: &mut v1::PendingRequest,
+) -> Result<(), Refusal> {
+    let key = VerifyingKey::parse(key).map_err(|_| Refusal::malformed("rejecting_key"))?;
+    let Some(name) = ctx.bundle().approver_with_key(&key) else { return Ok(()) };
+    let is_listed = view.approvers.iter().any(|listed| listed.person == name.as_str());
+    if !is_listed && super::may_reject(ctx, row, &name).await? {
+        view.approvers.push(approver(&name, &[key]));
+    }
+    Ok(())
 }
 
 async fn view_with(
@@ -281,6 +298,6 @@ fn decision_to_proto(row: &ApprovalRow) -> v1::PersonSaid {
     }
 }
 
-fn approver(name: &tally_domain::ApproverName, keys: &[tally_domain::dsse::VerifyingKey]) -> v1::Approver {
+fn approver(name: &tally_domain::ApproverName, keys: &[VerifyingKey]) -> v1::Approver {
     v1::Approver { person: name.to_string(), keys: keys.iter().map(ToString::to_string).collect() }
 }

@@ -3,9 +3,9 @@
 
 use crate::state::backoff::Backoff;
 use parking_lot::{Mutex, MutexGuard};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::{Duration, Instant};
-use tally_domain::{NodeName, Refusal, RequestId, Tenant, UnixMillis};
+use tally_domain::{ApproverName, NodeName, Refusal, RequestId, Tenant, UnixMillis};
 
 /// Identifies a request.
 pub type RequestName = (Tenant, RequestId);
@@ -20,6 +20,8 @@ pub struct Approvals {
     /// Held while an approval or rejection is checked and written, so that it is written once even if several peers
     /// send it.
     write_lock: tokio::sync::Mutex<()>,
+    /// Held during a search for the approvers who were asked, which may load a bundle of over 100 MB.
+    search_lock: tokio::sync::Mutex<()>,
 }
 
 /// A request that waits for approvals.
@@ -39,6 +41,23 @@ struct PendingRequest {
     last_failure: Option<SigningFailure>,
     /// This node leads the request's signing at this moment.
     is_leading: bool,
+    asked: Option<AskedApprovers>,
+}
+
+/// The approvers who were asked about a request, as far as this node has searched.
+#[derive(Debug, Clone)]
+pub struct AskedApprovers {
+    /// The approvers.
+    pub names: BTreeSet<ApproverName>,
+    /// The time at which the search continues.
+    pub until: UnixMillis,
+}
+
+impl AskedApprovers {
+    /// The start of a search, at the time when the request arrived.
+    pub fn since(received_at: UnixMillis) -> Self {
+        Self { names: BTreeSet::new(), until: received_at }
+    }
 }
 
 /// Why a request is not signed although it has enough approvals.
@@ -84,6 +103,7 @@ impl PendingRequest {
             lead_backoff: Backoff::default(),
             last_failure: None,
             is_leading: false,
+            asked: None,
         }
     }
 
@@ -96,6 +116,23 @@ impl Approvals {
     /// Takes the lock that serializes the recording of approvals.
     pub async fn write_lock(&self) -> tokio::sync::MutexGuard<'_, ()> {
         self.write_lock.lock().await
+    }
+
+    /// Takes the lock that serializes the searches for approvers who were asked.
+    pub async fn search_lock(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.search_lock.lock().await
+    }
+
+    /// The result of the last search for the approvers who were asked about a request.
+    pub fn asked(&self, name: &RequestName) -> Option<AskedApprovers> {
+        self.all().get(name).and_then(|pending| pending.asked.clone())
+    }
+
+    /// Keeps the result of a search, so that no caller can make this node repeat it.
+    pub fn record_asked(&self, name: &RequestName, asked: AskedApprovers) {
+        if let Some(pending) = self.all().get_mut(name) {
+            pending.asked = Some(asked);
+        }
     }
 
     /// Notes that a request's durable state has changed: this node decides it anew and sends it to every peer.

@@ -55,8 +55,11 @@ pub async fn for_approver(node: Arc<Node>, call: GetForApprover) -> Result<ForAp
     let bundle = node.bundle();
     let is_visible = |bucket: &NamedBucket| call.sees_shared_limits || !bundle.is_shared_limit(bucket.limit.as_str());
     let simulation = || simulate(&node.bundles, &intent, &bundle, DetailLevel::Rules, is_visible);
+    let pending = approval::view_for_approver(&node, &row).await?;
+    let is_asked = pending.approvers.iter().any(|approver| approver.person == call.user.as_str());
     Ok(ForApprover {
-        pending: Proto(approval::view_for_approver(&node, &row).await?),
+        pending: Proto(pending),
+        may_reject: is_asked || approval::may_reject(&node, &row, &call.user).await?,
         action: intent.action.number(),
         approval_expires_ms: approval::approval_expiry(&node, &row, &call.user).await.unwrap_or(row.expires_at).0,
         had_approved: verdicts.iter().any(|row| row.approver == call.user && row.verdict == Approve),
