@@ -5,6 +5,7 @@
 //! requires a working cluster. The seed fixes what is done, but not how the concurrent parts interleave.
 
 mod checker;
+mod disputes;
 mod faults;
 mod freezes;
 mod generator;

@@ -11,7 +11,7 @@ use anyhow::ensure;
 use crate::command::{execute, run_step, target_dir};
 use crate::stages::Stages;
 use crate::tools::Tool;
-use crate::{build, cache, fuzz, speed};
+use crate::{build, cache, fuzz, released, speed};
 
 /// The duration of the storm test, which injects random faults into a cluster.
 const STORM_SECONDS: &str = "600";
@@ -73,6 +73,8 @@ pub(crate) const PARTS: &[Part] = &[
     Part { name: "fuzz/3", minutes: 50, run: |root| fuzz_part(root, 2) },
     Part { name: "administration/commands", minutes: 25, run: administration },
     Part { name: "administration/restores", minutes: 20, run: restores },
+    Part { name: "administration/disputes", minutes: 20, run: disputes },
+    Part { name: "known-faults", minutes: 10, run: known_faults },
     Part { name: "payments", minutes: 18, run: payments },
     Part { name: "exchange", minutes: 12, run: |root| with_slow_cases(root, "settlement::books_of_an_exchange") },
     Part { name: "restrictive", minutes: 16, run: restrictive },
@@ -135,6 +137,15 @@ fn administration(root: &Path) -> anyhow::Result<()> {
 
 fn restores(root: &Path) -> anyhow::Result<()> {
     cluster_tests(root, "administration::restores::", "TALLY_ADMINISTRATION_SECONDS", ADMINISTRATION_SECONDS)
+}
+
+fn disputes(root: &Path) -> anyhow::Result<()> {
+    cluster_tests(root, "administration::disputes::", "TALLY_ADMINISTRATION_SECONDS", ADMINISTRATION_SECONDS)
+}
+
+fn known_faults(root: &Path) -> anyhow::Result<()> {
+    released::programs(root)?;
+    cluster_tests(root, "administration::disputes::promises_hold", "TALLY_ADMINISTRATION_RELEASE", "1")
 }
 
 fn payments(root: &Path) -> anyhow::Result<()> {

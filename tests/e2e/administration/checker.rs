@@ -65,7 +65,7 @@ async fn activate_new_bundle(site: &mut Site) -> Verdict {
 }
 
 /// The bundles that any node has ever activated.
-async fn activated_bundles(site: &Site) -> Outcome<Vec<ProposalInfo>> {
+pub async fn activated_bundles(site: &Site) -> Outcome<Vec<ProposalInfo>> {
     let mut bundles = Vec::new();
     for node in site.running() {
         bundles.extend(site.cluster.at(node).policy_history().await?);
@@ -74,7 +74,7 @@ async fn activated_bundles(site: &Site) -> Outcome<Vec<ProposalInfo>> {
     Ok(bundles)
 }
 
-fn have_one_chain(activated: &[ProposalInfo]) -> Outcome {
+pub fn have_one_chain(activated: &[ProposalInfo]) -> Outcome {
     let mut successors = BTreeMap::new();
     activated.iter().try_for_each(|bundle| {
         let first = *successors.entry(bundle.previous).or_insert(bundle.name);
@@ -194,8 +194,8 @@ async fn limit_holds(site: &Site) -> Outcome {
 }
 
 pub fn audit_passes(site: &Site) -> Outcome {
-    ["tally audit export --out logs", "tally audit verify logs --bundle first.bundle"].iter().try_for_each(|line| {
-        let output = site.cluster.command_line(line).output().unwrap();
+    ["audit export --out logs", "audit verify logs --bundle first.bundle"].iter().try_for_each(|line| {
+        let output = site.tally(line).output().unwrap();
         ensure(output.status.success(), crate::harness::stock::output_text(&output))
     })
 }

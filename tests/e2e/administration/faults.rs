@@ -101,6 +101,20 @@ impl Site {
         self.run_all_but(&BTreeSet::new()).await;
     }
 
+    /// Moves all clocks forward for good.
+    pub async fn skip_time(&mut self, seconds: u64) {
+        note(format!("  {seconds} s pass"));
+        self.skipped_s += seconds;
+        self.correct_clocks();
+
+        let now = self.now();
+        for node in self.running() {
+            let client = self.cluster.at(node);
+            let has_moved = async || client.node().await.is_ok_and(|status| status.time >= now);
+            wait_until(&format!("the clock of node {node} has moved"), has_moved).await;
+        }
+    }
+
     fn launch(&mut self, node: usize) {
         let library = programs::libfaketime();
         let clock = self.cluster.nodes[node].dir.join(CLOCK_FILE);
@@ -120,7 +134,8 @@ impl Site {
         (0..self.machines.len()).for_each(|node| self.set_clock(node, 0));
     }
 
-    fn set_clock(&self, node: usize, seconds: i64) {
+    fn set_clock(&self, node: usize, error_s: i64) {
+        let seconds = error_s.saturating_add_unsigned(self.skipped_s);
         let file = self.cluster.nodes[node].dir.join(CLOCK_FILE);
         std::fs::write(file.with_extension("new"), format!("{seconds:+}\n")).unwrap();
         std::fs::rename(file.with_extension("new"), file).unwrap();

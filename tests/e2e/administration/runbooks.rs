@@ -26,7 +26,13 @@ pub enum Requirement {
     NodeReturns,
     BundleActivates,
     OneChain,
+    RenewalIsPossible,
+    AdminsCanSign,
+    RevocationActivates,
+    HistoryIsComplete,
     VetoesHold,
+    RejectionsHold,
+    CancellationsHold,
     FreezesReach,
     FreezesHold,
     FreezesLift,
@@ -73,7 +79,7 @@ pub struct Health {
 
 impl Health {
     pub fn of(site: &Site) -> Self {
-        let output = site.cluster.command_line("tally node status --json").output().unwrap();
+        let output = site.tally("node status --json").output().unwrap();
         let status: Value = serde_json::from_slice(&output.stdout).unwrap();
         Self { is_healthy: output.status.success(), findings: status["findings"].clone() }
     }

@@ -8,11 +8,12 @@ use crate::harness::cluster::{Cluster, ClusterSpec, NATIVE_ENGINE};
 use crate::harness::processor::{self, TestProcessor, Tls};
 use crate::harness::requests::{create, key};
 use crate::harness::states::wait_all_connected;
-use crate::harness::{admins, cards, released, vault};
+use crate::harness::{admins, cards, programs, released, vault};
 use std::path::PathBuf;
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use tally_client::Client;
-use tally_domain::{Purpose, Scheme};
+use tally_domain::{Purpose, Scheme, UnixMillis};
 
 pub const KEK: &str = "vault";
 pub const DOMAIN: &str = "cards";
@@ -42,6 +43,9 @@ pub struct Site {
     pub lost: Option<usize>,
     /// The restored node, until the other operators have accepted it. Once must be enough.
     pub unaccepted: Option<usize>,
+    pub tally_program: PathBuf,
+    /// How far the correct time of the nodes and of [`Self::tally`] is ahead of this machine's clock.
+    pub skipped_s: u64,
 }
 
 impl Site {
@@ -50,9 +54,23 @@ impl Site {
         let History { seed, nodes, start, has_presignatures, loss, .. } = *history;
         let processor = TestProcessor::start(Tls::Modern).unwrap();
         let cluster = prepare(history, &processor);
-        let machines = vec![Machine::Down; nodes];
         note(format!("seed {seed}: {nodes} nodes, {start:?}, presignatures: {has_presignatures}, {loss:?}"));
-        Self { cluster, processor, machines, ledger: Arc::default(), lost: None, unaccepted: None }
+        Self::of(cluster, processor)
+    }
+
+    /// The site of a prepared cluster.
+    pub fn of(cluster: Cluster, processor: TestProcessor) -> Self {
+        let machines = vec![Machine::Down; cluster.nodes.len()];
+        Self {
+            cluster,
+            processor,
+            machines,
+            ledger: Arc::default(),
+            lost: None,
+            unaccepted: None,
+            tally_program: programs::path("tally"),
+            skipped_s: 0,
+        }
     }
 
     pub async fn start(history: &History) -> Self {
@@ -96,6 +114,22 @@ impl Site {
 
     pub fn running(&self) -> Vec<usize> {
         (0..self.machines.len()).filter(|node| self.machines[*node] == Machine::Running).collect()
+    }
+
+    pub fn now(&self) -> UnixMillis {
+        admins::now().plus(self.skipped_s * 1_000)
+    }
+
+    /// `tally` with these arguments, and the profile of [`Self::client`].
+    pub fn tally(&self, arguments: &str) -> Command {
+        let mut tally = Command::new(&self.tally_program);
+        tally.args(arguments.split(' ')).current_dir(self.cluster.dir.path()).stdin(Stdio::null());
+        tally.env("TALLY_PROFILE", "payouts-1/profile.toml");
+        if self.skipped_s > 0 {
+            tally.env("LD_PRELOAD", programs::libfaketime()).env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
+            tally.env("FAKETIME", format!("+{}", self.skipped_s));
+        }
+        tally
     }
 
     /// Runs `tallyd` with these arguments, as the node's operator.
