@@ -556,6 +556,10 @@ pub struct GetSummaryRequest {
     /// Also returns `unsigned_facts`, which can be longer than the summary.
     #[prost(bool, tag = "3")]
     pub with_unsigned_facts: bool,
+    /// The public key of an approver who wants to reject the request: "ed25519:" and 64 hex digits. `approvers` then also
+    /// lists that approver if they were asked earlier, whatever the policy decides now. Nodes before 0.5.0 ignore it.
+    #[prost(string, tag = "4")]
+    pub rejecting_key: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetSummaryResponse {
