@@ -19,6 +19,7 @@ mod header;
 mod keys;
 mod limits;
 mod lists;
+mod lockout;
 pub(crate) mod name_use;
 mod networks;
 mod parse;
@@ -69,13 +70,11 @@ pub use admins::Admins;
 pub use ceremonies::{Ceremony, CeremonyState, ClosedCeremony};
 pub use console::{Console, EnrolledPasskey, Screen, UserAccess, View};
 pub use durations::format_duration;
-pub use header::{
-    BUNDLE_TYPE, Header, TIME_LOCK_DEFAULT_MS, TIME_LOCK_MIN_MS, VALIDITY_MAX_MS, VERSION_STEP_MAX, Validity,
-};
+pub use header::{BUNDLE_TYPE, Header, TIME_LOCK_DEFAULT_MS, TIME_LOCK_MIN_MS, VALIDITY_MAX_MS, Validity};
 pub use limits::{LIMITS_MAX, LimitDecimals};
 pub use quorums::{APPROVALS_MAX, Quorum};
 pub use recipients::Recipient;
-pub use roster::{NodeToml, RosterToml, read_roster};
+pub use roster::{EARLIER_MAX, NodeToml, RosterToml, read_roster};
 pub use signed::{SignedBundle, Trust};
 pub use size::{BUNDLE_MAX_BYTES, check_bundle_size, signed_bundle_max_bytes};
 

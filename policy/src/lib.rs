@@ -47,6 +47,7 @@ mod request;
 mod summary;
 mod transfers;
 mod unsatisfiable;
+pub mod versions;
 
 pub use approvals::{
     APPROVAL_VALIDITY_MAX_MS, ApprovalPath, ApprovalRequirement, ApprovalTarget, Approvals, InvalidApproval,
@@ -58,20 +59,20 @@ pub use bundle::rules::{DEPTH_MAX, Effect, RULE_MAX_BYTES, RULES_MAX, Rule};
 pub use bundle::vocabulary::SCHEMA;
 pub use bundle::{
     APPROVALS_MAX, Admins, BUNDLE_MAX_BYTES, BUNDLE_TYPE, Bundle, FILES_MAX, Files, Header, LIMITS_MAX, LimitDecimals,
-    Quorum, SignedBundle, Summary, TIME_LOCK_DEFAULT_MS, TIME_LOCK_MIN_MS, Trust, VALIDITY_MAX_MS, VERSION_STEP_MAX,
-    Validity, check_bundle_size, format_duration, read_roster, signed_bundle_max_bytes,
+    Quorum, SignedBundle, Summary, TIME_LOCK_DEFAULT_MS, TIME_LOCK_MIN_MS, Trust, VALIDITY_MAX_MS, Validity,
+    check_bundle_size, format_duration, read_roster, signed_bundle_max_bytes,
 };
-pub use bundle::{Ceremony, CeremonyState, ClosedCeremony, DeclaredPaths, Prices};
+pub use bundle::{Ceremony, CeremonyState, ClosedCeremony, DeclaredPaths, EARLIER_MAX, Prices};
 pub use bundle::{Console, EnrolledPasskey, Recipient, Screen, UserAccess, View};
 pub use charges::outflows::{Outgoing, outflows};
 pub use charges::{OverLimit, buckets, charges, payments_in_bucket, single_use_id};
 pub use decide::{Decision, DecisionKind, Denial, NEAR_MISSES_MAX, NearMiss, decide, decide_approved};
 pub use diff::{
-    AddressChange, Change, Direction, RevokedRight, changes, is_restrictive, node_change, returning_payees,
-    revokes_only_from, was_restrictive_in_0_1,
+    AddressChange, Change, Direction, RevokedRight, changes, is_own_revocation, is_restrictive, node_change,
+    returning_payees, revokes_only_from, was_restrictive_in_0_1,
 };
 pub use display::{ApproverSummary, AssetSummary, ListMatches, Payee, lookalike_key};
-pub use error::{BundleError, BundleVerifyError, CoverageGap, Problem, SourceLocation};
+pub use error::{BundleError, BundleVerifyError, CoverageGap, Lockout, Problem, SourceLocation};
 pub use limit_summary::LimitSummary;
 pub use payouts::{Payout, SideEffects, payouts, side_effects};
 pub use refusal::refusal;

@@ -94,7 +94,7 @@ async fn every_bad_bundle_is_refused_with_code_reason_and_message() {
     let changed = first.next(2, RESTRICTIVE, &[ALICE, BOB]).files;
     let future = raw_bundle(&first, &changed, |b| b.not_before_ms += 3_600_000);
     let unknown_layout = raw_bundle(&first, &next, |b| b.format = 2);
-    let gap = raw_bundle(&first, &next, |b| b.version = 99);
+    let gap = raw_bundle(&first, &next, |b| b.version = 1_000_002);
     let orphan = raw_bundle(&first, &next, |b| b.previous = vec![7; 32]);
     let back = raw_bundle(&first, &next, |b| b.version = 0);
     let elsewhere = raw_bundle(&first, &next, |b| b.cluster = "other".into());
@@ -128,7 +128,7 @@ async fn every_bad_bundle_is_refused_with_code_reason_and_message() {
             Reason::BundleInvalid,
             "format 2, but this program reads format 1",
         ),
-        ("a gap", gap, FailedPrecondition, Reason::BundleChain, "version 99 does not follow"),
+        ("a gap", gap, FailedPrecondition, Reason::BundleChain, "version 1000002 does not follow"),
         ("another before it", orphan, FailedPrecondition, Reason::BundleChain, "does not follow"),
         ("a downgrade", back, FailedPrecondition, Reason::BundleDowngrade, "nodes never downgrade"),
         ("another cluster", elsewhere, FailedPrecondition, Reason::BundleChain, "cluster `other`"),

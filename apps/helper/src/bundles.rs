@@ -81,10 +81,10 @@ impl Bundles {
         }
     }
 
-    /// The lowest version number above those of all known bundles.
+    /// The lowest version number that is free at this node.
     pub fn next_version_blocking(&self, active: &Bundle) -> Result<u64, Refusal> {
         let known = self.node.call_blocking(ListBundles)?;
-        Ok(known.iter().map(|known| known.version).fold(active.version(), u64::max) + 1)
+        Ok(tally_policy::versions::lowest_free(active.version(), known.iter().map(|known| known.version)))
     }
 }
 

@@ -30,10 +30,6 @@ pub const TIME_LOCK_DEFAULT_MS: u64 = 24 * HOUR_MS;
 /// The minimum time lock. With less, no operator would see a permissive change in time to veto it.
 pub const TIME_LOCK_MIN_MS: u64 = HOUR_MS;
 
-/// The maximum version increase from one bundle to the next. Each vetoed or superseded proposal uses up a number, but a
-/// typo must not exhaust them all.
-pub const VERSION_STEP_MAX: u64 = 16;
-
 /// The format number of the encoded `BundleBody`. This software reads no other format.
 pub(super) const FORMAT: u32 = 1;
 

@@ -1,9 +1,10 @@
 //! Signed bundles: one DSSE envelope, signed by m of n policy admins, each chained to the one before it (S-2.3, S-2.4).
 
 use super::content::LoadFor;
-use super::header::{BUNDLE_TYPE, FORMAT, Header, VERSION_STEP_MAX, Validity, files_digest};
+use super::header::{BUNDLE_TYPE, FORMAT, Header, Validity, files_digest};
 use super::{Admins, BUNDLE_MAX_BYTES, Bundle, FILES_MAX, Files, content};
 use crate::error::{BundleError, BundleVerifyError};
+use crate::versions;
 use prost::Message as _;
 use std::collections::BTreeSet;
 use tally_domain::dsse::{Envelope, Signature, SigningKey, content_digest, pae};
@@ -41,6 +42,7 @@ impl SignedBundle {
     /// # Errors
     /// [`BundleVerifyError::Content`] if the files are not a valid bundle. Also any chain or validity error that
     /// [`SignedBundle::verify`] would report, so that no admin signs a bundle that the nodes would reject.
+    /// [`BundleVerifyError::Lockout`] for a successor of any edition.
     pub fn pack(files: &Files, previous: Option<&Bundle>, validity: Validity) -> Result<Self, BundleVerifyError> {
         let loaded = Bundle::load(files)?;
         loaded.check_size(files, previous)?;
@@ -54,7 +56,9 @@ impl SignedBundle {
         let packed = Self { envelope: header.pack(files), header };
         if let Some(previous) = previous {
             check_successor(&packed.header, packed.digest(), previous)?;
+            loaded.check_version_follows(previous)?;
             loaded.check_engine_follows(previous)?;
+            loaded.check_admins_can_sign(Some(previous))?;
         }
         Ok(packed)
     }
@@ -173,8 +177,10 @@ impl SignedBundle {
         check_admin_signatures(self, previous.admins())?;
         check_successor(&self.header, self.digest(), previous)?;
         let bundle = self.load()?;
+        bundle.check_version_follows(previous)?;
         bundle.check_engine_follows(previous)?;
         bundle.check_units_follow(previous)?;
+        bundle.check_admins_follow(previous)?;
         Ok(bundle)
     }
 
@@ -190,8 +196,10 @@ impl SignedBundle {
         let bundle = content::load(&files, Some(self.header.clone()), LoadFor::Audit { digest })?;
         check_validity(&self.header, bundle.max_validity_ms())?;
         if let Some(previous) = previous {
+            bundle.check_version_follows(previous)?;
             bundle.check_engine_follows(previous)?;
             bundle.check_units_follow(previous)?;
+            bundle.check_admins_follow(previous)?;
         }
         Ok(bundle)
     }
@@ -229,6 +237,16 @@ impl Bundle {
     /// [`BundleVerifyError::NotYetValid`], [`BundleVerifyError::Expired`].
     pub fn check_time(&self, now: UnixMillis) -> Result<(), BundleVerifyError> {
         self.header().check_time(now)
+    }
+
+    /// The successor's edition decides, so that a cluster whose numbers are used up can leave its old edition.
+    fn check_version_follows(&self, previous: &Self) -> Result<(), BundleVerifyError> {
+        let allowed = versions::allowed(previous.version(), self.edition());
+        if allowed.contains(&self.version()) {
+            return Ok(());
+        }
+        let active_version = previous.version();
+        Err(BundleVerifyError::BrokenChain { version: self.version(), active_version, active: previous.digest() })
     }
 
     /// Checks that this bundle does not return to the legacy ECDSA engine. That engine cannot sign with the shares that
@@ -339,7 +357,8 @@ fn check_successor(header: &Header, digest: Digest, previous: &Bundle) -> Result
             BundleVerifyError::Forked { version, active: previous.digest() }
         });
     }
-    if version - before > VERSION_STEP_MAX || header.previous != Some(previous.digest()) {
+    // The limit of the bundle's own edition is checked once it is loaded.
+    if version - before > versions::LARGE_VERSION_STEP_MAX || header.previous != Some(previous.digest()) {
         return Err(BundleVerifyError::BrokenChain { version, active_version: before, active: previous.digest() });
     }
     Ok(())

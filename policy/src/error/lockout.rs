@@ -36,7 +36,8 @@ pub enum Lockout {
     /// The admins could sign, but nobody could send the result to a node.
     #[error(
         "the bundle would lock the admins out: no client has a TLS key and no admin can use a console, so nobody \
-         could propose the next one; enrol another client, and stop a stolen one with a `forbid` until then"
+         could propose the next one; enrol a client without groups in the same bundle, and first stop a stolen one \
+         with a `forbid`"
     )]
     NoProposer,
 }

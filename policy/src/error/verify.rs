@@ -1,6 +1,7 @@
 //! Errors from verifying a signed bundle.
 
-use super::BundleError;
+use super::{BundleError, Lockout};
+use crate::versions::{LARGE_VERSION_STEP_MAX, VERSION_STEP_MAX};
 use tally_domain::time::format_duration;
 use tally_domain::{ClusterId, Coded, Digest, Edition, EditionRule, Text, UnixMillis};
 
@@ -57,6 +58,9 @@ pub enum BundleVerifyError {
     /// Nobody may sign.
     #[error("the roster names no admins, so nobody can sign; add `[[admin]]` and `admins_needed` to roster.toml")]
     NoAdmins,
+    /// No bundle could follow this one.
+    #[error(transparent)]
+    Lockout(Lockout),
     /// The change of nodes from the previous bundle is not allowed.
     #[error("{0}")]
     Nodes(tally_domain::quorum::BadRosterChange),
@@ -140,8 +144,8 @@ pub enum BundleVerifyError {
     AlreadyActive,
     /// The bundle is not a valid successor of the active one.
     #[error(
-        "version {version} does not follow the active bundle: the next version must be {active_version} + 1 (or \
-         slightly higher, to skip vetoed versions) and name {active} as its predecessor"
+        "version {version} does not follow the active bundle: a successor must name {active} as its predecessor, and \
+         be at most {VERSION_STEP_MAX} above version {active_version}, or {LARGE_VERSION_STEP_MAX} with `edition = 5`"
     )]
     BrokenChain {
         /// Its version.
@@ -176,6 +180,7 @@ impl Coded for BundleVerifyError {
     fn text(&self) -> Text {
         match self {
             Self::Content(error) => error.text(),
+            Self::Lockout(lockout) => lockout.text(),
             other => other.to_string().into(),
         }
     }

@@ -6,9 +6,10 @@ use proptest::prelude::*;
 use prost::Message as _;
 use tally_domain::dsse::{Envelope, content_digest};
 use tally_domain::{Digest, Reason, UnixMillis};
+use tally_policy::versions::VERSION_STEP_MAX;
 use tally_policy::{
     BUNDLE_TYPE, Bundle, BundleVerifyError, Decision, SignedBundle, TIME_LOCK_DEFAULT_MS, Trust, VALIDITY_MAX_MS,
-    VERSION_STEP_MAX, Validity,
+    Validity,
 };
 
 fn first() -> SignedBundle {
@@ -153,6 +154,26 @@ fn s_2_4_forks_downgrades_and_broken_chains_are_refused() {
     // Packing fails early, so admins are not asked to sign a bundle that no node would accept.
     let packed = SignedBundle::pack(&next(99), Some(&second), month());
     assert!(matches!(packed, Err(BundleVerifyError::BrokenChain { version: 99, .. })));
+}
+
+#[test]
+fn the_edition_of_the_successor_decides_how_far_its_version_may_be() {
+    let with_edition = |version: u64, edition: u32| {
+        let mut files = next(version);
+        change(&mut files, "bundle.toml", "edition = 2", &format!("edition = {edition}"));
+        files
+    };
+    for previous_edition in [2, 4, 5] {
+        let first = signed(&with_edition(1, previous_edition), None, &[ERIN, FRANK]);
+        let previous = first.verify(Trust::Pinned(first.digest()), EVENING).unwrap();
+        for (edition, highest) in [(4, 17), (5, 1_000_001)] {
+            let valid = signed(&with_edition(highest, edition), Some(&previous), &[ERIN, FRANK]);
+            assert_eq!(valid.verify(Trust::SuccessorOf(&previous), EVENING).unwrap().version(), highest);
+
+            let too_far = handcrafted(&with_edition(highest + 1, edition), Some(previous.digest()));
+            assert!(matches!(refused_after(&previous, &too_far), BundleVerifyError::BrokenChain { .. }));
+        }
+    }
 }
 
 #[test]

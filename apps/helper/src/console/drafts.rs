@@ -162,7 +162,9 @@ pub async fn check(console: &Console, user: &ConsoleUser, source: Source) -> Api
             let pair = LoadedDraft::new(SignedBundle::from_bytes(&bytes)?, active)?.split(console, active)?.pair;
             let pair = pair.ok_or_else(|| ApiError::invalid_parameter("the draft cannot be split"))?;
             let first = LoadedDraft::new(pack(&pair.first_files, active)?, active)?;
-            review::pair(console, active, &first, pack(&pair.second_files, &first.bundle)?)
+            let version = Edit::Version { version: console.bundles.next_version_blocking(&first.bundle)? };
+            let second_files = version.apply(pair.second_files).map_err(BundleVerifyError::from)?;
+            review::pair(console, active, &first, pack(&second_files, &first.bundle)?)
         }
         Source::Files(before, edits) => {
             let version = Edit::Version { version: console.bundles.next_version_blocking(active)? };

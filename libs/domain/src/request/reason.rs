@@ -213,7 +213,7 @@ reasons! {
          bundle, or it has a signature that is not theirs. Have enough of those admins sign it, and nobody else.";
     /// Two different bundles have the same version.
     BundleForked = "BUNDLE_FORKED", AlreadyExists, "The admins have signed two different bundles with this version. \
-         Give the correct one the next version number.";
+         Give the correct one a free version number.";
     /// The bundle is older than the active one.
     BundleDowngrade = "BUNDLE_DOWNGRADE", FailedPrecondition, "The bundle's version is lower than the active \
          version, and nodes never downgrade. To restore old rules, sign them as a new version.";
@@ -240,7 +240,7 @@ reasons! {
          scheduled for later or held while another bundle is pending. Check `tally policy status`, and wait.";
     /// A node has vetoed the bundle.
     BundleVetoed = "BUNDLE_VETOED", FailedPrecondition, "The bundle has been vetoed, and can become active only if the \
-         veto came too late. Give its replacement the next version number.";
+         veto came too late. Give its replacement a free version number.";
     /// The bundle is active, or can no longer become active.
     BundleSettled = "BUNDLE_SETTLED", FailedPrecondition, "The bundle is already active or has been superseded, so \
          it cannot be activated or vetoed. Check `tally policy history`.";

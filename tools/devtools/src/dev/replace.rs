@@ -117,7 +117,8 @@ impl Replacement {
                  --accept-node {node}=none"
             );
         }
-        let version = history.iter().map(|proposal| proposal.name.version).max().unwrap_or(0) + 1;
+        let taken = history.iter().map(|proposal| proposal.name.version);
+        let version = tally_policy::versions::lowest_free(active_bundle.bundle.version(), taken);
         let admins =
             files::ADMINS.iter().map(|name| tally_client::signing_key(&dir.join(format!("client/admins/{name}.key"))));
         let admins = admins.collect::<Result<_, _>>()?;

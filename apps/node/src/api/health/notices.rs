@@ -21,7 +21,6 @@ const DEFECTS: &[(EditionRule, &str)] = &[
     (EditionRule::CompleteApprovalText, "the text that approvers sign omits facts, and a payee's name can imitate it"),
     (EditionRule::SolanaAccountControl, "Solana rules can miss a stranger's account, or SOL that is lost by wrapping"),
     (EditionRule::StrictPaymentFiles, "a payment file can hide a transfer, or its bank from a rule"),
-    (EditionRule::FinalRejections, "a new bundle can permit a rejected card reveal"),
 ];
 
 pub fn known_defects(bundle: &Bundle) -> impl Iterator<Item = Finding> + use<> {
@@ -59,11 +58,10 @@ mod tests {
         assert_eq!((old_edition(Edition::NEWEST), legacy_engine(EcdsaEngine::Native)), (None, None));
         assert_eq!(old_edition(Edition::Four), None);
         assert!(!legacy_engine(EcdsaEngine::Legacy).unwrap().is_critical());
-        for (edition, permits_rejected) in [(Edition::One, true), (Edition::Two, true), (Edition::Three, false)] {
+        for edition in [Edition::One, Edition::Two, Edition::Three] {
             let notice = old_edition(edition).unwrap();
             assert!(!notice.is_critical() && notice.message.contains("can split"), "{notice}");
             assert!(notice.message.contains("skip the time lock"), "{notice}");
-            assert_eq!(notice.message.contains("rejected card reveal"), permits_rejected, "{notice}");
         }
     }
 }

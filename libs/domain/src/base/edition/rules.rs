@@ -116,8 +116,6 @@ rules! {
         DeviceBoundPasskeys,
         /// Creating keys, changing KEKs and token domains, and unfreezing can wait for approval.
         DualControl,
-        /// A rejection of any action holds even if a new bundle requires no approval.
-        FinalRejections,
         /// An EVM transaction is refused if its chain does not accept its gas limit.
         GasLimitCaps,
         /// HSM keys sign JSON Web Tokens, also with RSA and PKCS#1 v1.5.
@@ -247,5 +245,12 @@ rules! {
         ZkSyncMultiSend,
     }
 
-    Five {}
+    Five {
+        /// A node logs a loss that its operator has accepted, with what was lost.
+        AcceptedLossIsLogged,
+        /// Nodes refuse a successor under which too few admins could sign.
+        AdminsCanSign,
+        /// A bundle's version can be far above its predecessor's.
+        LargeVersionSteps,
+    }
 }
