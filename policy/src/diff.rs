@@ -26,6 +26,7 @@ pub(crate) mod payees;
 mod people;
 mod prices;
 mod protective_rights;
+mod revocation;
 mod rules;
 pub(crate) mod static_match;
 mod step;
@@ -37,6 +38,7 @@ pub use step::Step;
 pub use nodes::node_change;
 pub use payees::{AddressChange, returning_payees};
 pub use protective_rights::RevokedRight;
+pub use revocation::{is_own_revocation, revokes_only_from};
 
 use crate::bundle::tables::PROVIDER;
 use crate::bundle::{
@@ -178,16 +180,7 @@ fn compare_files(old: &Bundle, new: &Bundle, edition: Edition, rights: &Protecti
         );
         all.push(Change::new(direction, BUNDLE, "", description).made_by(Step::Setting("max_validity")));
     }
-    if old.edition() != new.edition() {
-        let from = old.edition();
-        let to = new.edition();
-        let description = coded!(
-            "change.edition",
-            "the bundle edition changes from {from} to {to}, which affects how requests are decoded, charged and \
-             displayed"
-        );
-        all.push(Change::new(Direction::Permissive, BUNDLE, "", description));
-    }
+    all.extend(edition_change(old, new));
     all.extend(ecdsa_engine(old, new));
     // The operators of a removed client lose its rights anyway, so removing them too must not give it a veto.
     for change in all.iter_mut().filter(|change| change.revoked_from == RevokedFrom::OneUser) {
@@ -213,6 +206,16 @@ fn bank_aliases(old: &Bundle, new: &Bundle) -> Vec<Change> {
     let banks =
         banks.then(|| coded!("change.banks", "the rules name other BICs, which changes `context.payment.banks`"));
     accounts.into_iter().chain(banks).map(|text| Change::new(Direction::Permissive, POLICY, "", text)).collect()
+}
+
+fn edition_change(old: &Bundle, new: &Bundle) -> Option<Change> {
+    let from = old.edition();
+    let to = new.edition();
+    let description = coded!(
+        "change.edition",
+        "the bundle edition changes from {from} to {to}, which affects how requests are decoded, charged and displayed"
+    );
+    (from != to).then(|| Change::new(Direction::Permissive, BUNDLE, "", description))
 }
 
 /// A change of engine gives other code access to every ECDSA share, so operators get time to veto it.
@@ -316,26 +319,6 @@ pub fn is_restrictive(changes: &[Change]) -> bool {
 pub fn was_restrictive_in_0_1(changes: &[Change]) -> bool {
     let was_classified = |change: &Change| change.file != ROSTER && change.file != GROUPS;
     changes.iter().all(|change| was_classified(change) && change.base_direction == Direction::Restrictive)
-}
-
-/// Whether the only time-locked changes remove freeze or veto rights from this client, or from one of its operators.
-/// The client may not veto them. Otherwise a thief of its keys could keep those rights forever.
-pub fn revokes_only_from(changes: &[Change], client: &ClientId) -> bool {
-    let locked = || changes.iter().filter(|change| change.direction == Direction::Permissive);
-    let user = locked().next().map(|change| &change.item);
-    let concerns_one_user =
-        locked().all(|change| change.revoked_from == RevokedFrom::OneUser && Some(&change.item) == user);
-    let is_own_right = |change: &Change| {
-        let own = change.revokes.iter().filter(|right| right.client == *client).count();
-        let is_own = match change.revoked_from {
-            RevokedFrom::Clients => own == change.revokes.len(),
-            // One stolen passkey can veto as every client that its user operates.
-            RevokedFrom::OneUser => concerns_one_user && own > 0,
-            RevokedFrom::Users => false,
-        };
-        change.only_revokes_protection() && is_own
-    };
-    !is_restrictive(changes) && locked().all(is_own_right)
 }
 
 impl std::fmt::Display for Change {

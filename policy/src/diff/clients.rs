@@ -25,15 +25,16 @@ pub(super) fn changes(old: &Bundle, new: &Bundle, edition: Edition, rights: &Pro
     let mut all: Vec<_> = removed.map(deleted).collect();
     for new_client in &new.roster().clients {
         match old.roster().client(&new_client.id) {
-            None => {
-                let description =
-                    coded!("client.added", "the client is added ({client})", client = describe(new_client));
-                all.push(Change::new(Permissive, ROSTER, new_client.id.as_str(), description));
-            }
+            None => all.push(addition(new_client)),
             Some(old_client) => all.extend(client_changes(old_client, new_client, old, new, edition, rights)),
         }
     }
     all
+}
+
+pub(super) fn addition(client: &RosterClient) -> Change {
+    let description = coded!("client.added", "the client is added ({client})", client = describe(client));
+    Change::new(Permissive, ROSTER, client.id.as_str(), description)
 }
 
 fn describe(client: &RosterClient) -> Text {

@@ -100,7 +100,7 @@ fn removal_change(rule: &Rule, new: &Bundle, edition: Edition, rights: &Protecti
 }
 
 /// The one client that the rule's scope names.
-fn only_client(rule: &Rule) -> Option<ClientId> {
+pub(super) fn only_client(rule: &Rule) -> Option<ClientId> {
     let scope = rule.ast.get("principal")?;
     let entity = scope.get("entity").filter(|_| scope.get("op").is_some_and(|op| op == "=="))?;
     ClientId::parse(entity.get("id")?.as_str()?).ok()
