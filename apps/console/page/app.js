@@ -327,6 +327,7 @@ var activity = {
   "report domain.changed": ["Token domain changed", "变更令牌域"],
   "report backup.written": ["Backup written", "写入备份"],
   "report backup.restored": ["Restored from a backup", "从备份恢复"],
+  "report backup.loss_accepted": ["Loss accepted", "已接受数据丢失"],
   "report export.started": ["Card export started", "开始导出银行卡"],
   "report export.finished": ["Card export finished", "银行卡导出完成"],
   "report kek made": ["New version", "新版本"],
@@ -1539,6 +1540,8 @@ var operations = {
   "finding renewal_void": ["A scheduled renewal is void", "预定的续期已失效"],
   "finding renewal_at_risk": ["The next policy bundle may not become active in time", "续期可能无法按时生效"],
   "finding votes_split": ["The votes for the next policy bundle are split", "下一版策略的投票已分裂"],
+  "finding bundle_forked": ["Two policy bundles have the same version", "两份策略使用了同一版本号"],
+  "finding bundle_versions": ["Version numbers for the next policy are running out", "下一版策略可用的版本号即将耗尽"],
   "finding data_deleted": ["This node's data directory was deleted or replaced", "本节点的数据目录已被删除或替换"],
   "finding disk_full": ["This node's disk is full", "本节点的磁盘已满"],
   "finding disk_hung": ["This node's disk or database is not responding", "本节点的磁盘或数据库无响应"],
@@ -1574,6 +1577,7 @@ var operations = {
   "finding drill": ["A recovery drill has failed or is due", "恢复演练失败或即将到期"],
   "finding helper_down": ["A helper process of the node is not running", "节点的辅助进程未运行"],
   "finding unconfined": ["A child process of the node is not fully confined", "节点的子进程未被完全隔离"],
+  "finding capacity": ["A fixed capacity is running out", "某项固定容量即将用尽"],
   "finding tpm_quote": ["A node started without its TPM quote", "节点启动时未取得 TPM 度量证明"],
   "finding old_edition": ["The policy uses an older edition with known defects", "策略使用的旧版格式存在已知缺陷"],
   "finding legacy_engine": ["The legacy ECDSA engine has known defects", "旧版 ECDSA 引擎存在已知缺陷"],
@@ -1608,6 +1612,14 @@ var operations = {
   "remedy renewal_at_risk": [
     "Bring unreachable nodes back, and check with tally policy status.",
     "请恢复无法连接的节点，并用 tally policy status 检查。"
+  ],
+  "remedy bundle_forked": [
+    "This console shows only one of them. Run `tally policy history` and `tally policy veto VERSION`.",
+    "本控制台只显示其中一份。请运行 `tally policy history` 和 `tally policy veto VERSION`。"
+  ],
+  "remedy bundle_versions": [
+    "Update every node, then have the admins activate a bundle with `edition = 5`.",
+    "请先升级所有节点，再由管理员启用 `edition = 5` 的策略。"
   ],
   "remedy votes_split": [
     "Have all operators follow the runbook on split votes.",
@@ -1705,6 +1717,10 @@ var operations = {
   "remedy unconfined": [
     "Run the node on a system that permits Landlock and seccomp.",
     "请在允许使用 Landlock 和 seccomp 的系统上运行节点。"
+  ],
+  "remedy capacity": [
+    "Run tally node status to see what is running out, and what to do about it.",
+    "请运行 tally node status 查看即将用尽的项目及处理方法。"
   ],
   "remedy tpm_quote": [
     "Run tally node status for the cause, remove it, and restart the node.",
@@ -5751,7 +5767,9 @@ function decision(session, request3) {
   const approval = new StatusArea();
   const rejection = new StatusArea();
   const reason = h("input", { required: "" });
-  const canApprove = request3.state === "waiting" && !request3.approved.includes(session.me.person);
+  const { person } = session.me;
+  const isAsked = request3.state === "waiting" && request3.asked.includes(person);
+  const canApprove = isAsked && !request3.approved.includes(person);
   const open = h("button", { type: "button", class: "danger" }, t("approvalReject"));
   const back = h("button", { type: "button" }, t("approvalBack"));
   const approveButton = approval.button(t("approve"), "primary", () => approve(session, [request3], approval));
@@ -5795,9 +5813,8 @@ function cancelForm(session, request3) {
 }
 function pendingDetail(session, request3) {
   const { person, clients } = session.me;
-  const isApprover = request3.asked.includes(person);
+  const isApprover = request3.asked.includes(person) || request3.may_reject;
   const operates = clients.some(({ id }) => id === request3.client);
-  const isBeingSigned = request3.state === "approved" && !request3.reason && !request3.stopped;
   return h(
     "article",
     "card pending",
@@ -5805,7 +5822,7 @@ function pendingDetail(session, request3) {
     request3.state === "approved" && notice("warn", t("approvalNotSigned"), t("sentenceGap"), tryTranslate(request3.reason) ?? request3.reason),
     !isApprover && h("p", "soft", t(operates ? "approvalYouOperate" : "approvalNotApprover")),
     operates && cancelForm(session, request3),
-    isApprover && !isBeingSigned && decision(session, request3)
+    isApprover && decision(session, request3)
   );
 }
 
@@ -6219,6 +6236,7 @@ var denials2 = {
 // src/text/coded/drafts.ts
 var drafts = {
   "review.no_unfreeze": "无人能够解冻：冻结将一直持续，直到更正此问题的策略包度过时间锁；请允许某个客户端执行 `unfreeze`，并确保它能获得所需的审批",
+  "review.no_spare_console": "只要失去一个控制台或其节点，管理员就无法更改策略，连替换该节点也做不到；请在 `console.toml` 中再添加一个控制台",
   "review.no_permit": "没有任何允许规则：所有请求都将被拒绝",
   "review.unbounded_fee": "允许规则 {id:code} 未限制手续费（`context.tx.fee`）：除非有禁止规则加以限制，否则密钥的资金可能全部耗在手续费上",
   "review.admin_minority": "{admins} 名管理员中有 {needed} 名即可签署策略包：他们可以立即移除其他管理员，反之亦然；请要求半数以上签署",
@@ -6251,6 +6269,7 @@ var drafts = {
   "split.protection": "收回冻结权或否决权始终受时间锁约束",
   "split.unproven": "节点无法确认它只会收紧策略；新增禁止规则则无需等待时间锁",
   "split.invalid": "若不含放宽类变更，{file} 将无效：{problem:english}",
+  "split.lockout": "若没有其他更改，它将使管理员无法再更改策略",
   "split.permissive": "若不含其他变更，它属于放宽类变更：{change}",
   "split.waits": "{change}；但以下变更仍须等待：{later:clauses}",
   "split.no_approvals": "{client} 的请求无法获得规则 {rule} 所需的批准",
@@ -6475,6 +6494,10 @@ var problems = {
   "unused.currency": "没有路由以它的 `asset` 为扣款币种；请查看 `routes.toml`",
   "unused.route_domain": "它的 `route` 属于另一个令牌域",
   "unused.key": "没有任何规则允许使用它的密钥",
+  "Lockout.NoAdmins": "此策略包将使管理员无法再更改策略：其中没有管理员；请在 `roster.toml` 中添加 `[[admin]]` 和 `admins_needed`",
+  "Lockout.TooFewConsoles": "此策略包将使管理员无法再更改策略：下一个策略包需要 {needed} 名管理员签署，但只有 {able} 名能够签署，因为有控制台的节点少于 `pages_needed`；请先启用一个在 `console.toml` 中添加控制台、或为更多管理员配置密钥文件的策略包",
+  "Lockout.AlteredPasskeys": "此策略包将使管理员无法再更改策略：下一个策略包需要 {needed} 名管理员签署，但只有 {able} 名能够签署，因为更改 `rp_id`、通行密钥的 `id` 或 `synced` 会使通行密钥失效；请在 `console.toml` 中撤销该更改，或为更多管理员配置密钥文件或新的通行密钥",
+  "Lockout.NoProposer": "此策略包将使管理员无法再更改策略：没有客户端持有 TLS 密钥，也没有管理员能使用控制台，因此无人能提交下一个策略包；请在同一策略包中登记一个不属于任何组的客户端，并先用 `forbid` 阻止被盗的客户端",
   "CoverageGap.Batches": "会让批量付款绕过限额 {limit:code}，因为该限额只统计操作 `sign`；{remedy}。若去掉该限额的 `action`，它会拒绝此类请求",
   "CoverageGap.Allowances": '可授予代扣额度，而限额 {limit:code} 不统计代扣额度，被授权方因而可以转走超过该限额的资金；请添加带有 `action = "sign_allowance"` 的限额',
   "CoverageGap.Funding": '可向充值地址转入{asset}，却没有金额限额统计这些转入，盗用者可借此把资金库转到自己的充值地址；请添加带有 `action = "fund_deposit"` 的限额',

@@ -18,6 +18,8 @@ export const operations = {
   "finding renewal_void": ["A scheduled renewal is void", "预定的续期已失效"],
   "finding renewal_at_risk": ["The next policy bundle may not become active in time", "续期可能无法按时生效"],
   "finding votes_split": ["The votes for the next policy bundle are split", "下一版策略的投票已分裂"],
+  "finding bundle_forked": ["Two policy bundles have the same version", "两份策略使用了同一版本号"],
+  "finding bundle_versions": ["Version numbers for the next policy are running out", "下一版策略可用的版本号即将耗尽"],
   "finding data_deleted": ["This node's data directory was deleted or replaced", "本节点的数据目录已被删除或替换"],
   "finding disk_full": ["This node's disk is full", "本节点的磁盘已满"],
   "finding disk_hung": ["This node's disk or database is not responding", "本节点的磁盘或数据库无响应"],
@@ -53,6 +55,7 @@ export const operations = {
   "finding drill": ["A recovery drill has failed or is due", "恢复演练失败或即将到期"],
   "finding helper_down": ["A helper process of the node is not running", "节点的辅助进程未运行"],
   "finding unconfined": ["A child process of the node is not fully confined", "节点的子进程未被完全隔离"],
+  "finding capacity": ["A fixed capacity is running out", "某项固定容量即将用尽"],
   "finding tpm_quote": ["A node started without its TPM quote", "节点启动时未取得 TPM 度量证明"],
   "finding old_edition": ["The policy uses an older edition with known defects", "策略使用的旧版格式存在已知缺陷"],
   "finding legacy_engine": ["The legacy ECDSA engine has known defects", "旧版 ECDSA 引擎存在已知缺陷"],
@@ -87,6 +90,14 @@ export const operations = {
   "remedy renewal_at_risk": [
     "Bring unreachable nodes back, and check with tally policy status.",
     "请恢复无法连接的节点，并用 tally policy status 检查。",
+  ],
+  "remedy bundle_forked": [
+    "This console shows only one of them. Run `tally policy history` and `tally policy veto VERSION`.",
+    "本控制台只显示其中一份。请运行 `tally policy history` 和 `tally policy veto VERSION`。",
+  ],
+  "remedy bundle_versions": [
+    "Update every node, then have the admins activate a bundle with `edition = 5`.",
+    "请先升级所有节点，再由管理员启用 `edition = 5` 的策略。",
   ],
   "remedy votes_split": [
     "Have all operators follow the runbook on split votes.",
@@ -184,6 +195,10 @@ export const operations = {
   "remedy unconfined": [
     "Run the node on a system that permits Landlock and seccomp.",
     "请在允许使用 Landlock 和 seccomp 的系统上运行节点。",
+  ],
+  "remedy capacity": [
+    "Run tally node status to see what is running out, and what to do about it.",
+    "请运行 tally node status 查看即将用尽的项目及处理方法。",
   ],
   "remedy tpm_quote": [
     "Run tally node status for the cause, remove it, and restart the node.",

@@ -12,6 +12,8 @@ pub mod gossip;
 pub mod leader_bundle;
 mod membership;
 pub mod newcomers;
+pub mod numbers;
+mod peer_vetoes;
 mod polls;
 mod position;
 pub mod propose;
@@ -32,11 +34,12 @@ use crate::net::tls::Tls;
 use crate::pipeline::state::Pipeline;
 use crate::state::extends;
 use state::{AnnouncedState, Proposals};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tally_domain::activation::BundleName;
 use tally_domain::activation::rounds::VoteKind;
 use tally_domain::{Digest, Reason, Refusal, UnixMillis};
-use tally_policy::Bundle;
+use tally_policy::{Bundle, versions};
 use tally_ports::store::{BundleRow, VetoRow};
 
 pub use cache::load_stored;
@@ -51,6 +54,7 @@ pub struct BundleContext {
     loaded: cache::LoadedBundles,
     transfers: transfer::Transfers,
     renewals: renewal::Renewals,
+    numbers: numbers::Numbers,
     split: revote::Split,
     started_at: UnixMillis,
 }
@@ -73,6 +77,7 @@ impl BundleContext {
             loaded: cache::LoadedBundles::default(),
             transfers: transfer::Transfers::default(),
             renewals: renewal::Renewals::default(),
+            numbers: numbers::Numbers::default(),
             split: revote::Split::default(),
             started_at: now(),
         })
@@ -158,19 +163,24 @@ impl KnownBundle {
 pub fn all(ctx: &BundleContext) -> Result<Vec<KnownBundle>, Refusal> {
     let active = ctx.bundle();
     let rows = ctx.store.bundles()?;
-    let mut vetoes = ctx.store.vetoes()?;
+    // As in the store and the audit, a veto counts by the digest alone.
+    let mut vetoes = BTreeMap::<_, Vec<_>>::new();
+    for veto in ctx.store.vetoes()? {
+        vetoes.entry(veto.bundle.digest).or_default().push(veto);
+    }
+
     let voter = position::Position::load(ctx, &active)?.voter;
     let known = rows.into_iter().map(|row| {
-        // As in the store and the audit, a veto counts by the digest alone.
-        let (bundle_vetoes, others) =
-            std::mem::take(&mut vetoes).into_iter().partition(|v| v.bundle.digest == row.bundle.digest);
-        vetoes = others;
+        let bundle_vetoes = vetoes.remove(&row.bundle.digest).unwrap_or_default();
         let has_vote = voter.has_voted_for(row.bundle);
         let is_too_late_to_veto = has_vote && voter.kind == VoteKind::Repeatable;
         let state = derive_state(ctx, &row, if is_too_late_to_veto { &[] } else { &bundle_vetoes }, &active);
         KnownBundle { row, vetoes: bundle_vetoes, state, has_vote }
     });
-    renewal::review(ctx, &active, known.collect())
+
+    let known = renewal::review(ctx, &active, known.collect())?;
+    numbers::review(ctx, &active, &known, &vetoes)?;
+    Ok(known)
 }
 
 fn derive_state(ctx: &BundleContext, row: &BundleRow, vetoes: &[VetoRow], active: &Bundle) -> BundleState {
@@ -201,12 +211,12 @@ fn is_waiting(row: &BundleRow) -> bool {
     now().max(row.first_seen) < row.vote_due_at
 }
 
-/// The lowest version number above those of all known bundles.
+/// The lowest version number that is free at this node.
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
 pub fn next_version(ctx: &BundleContext) -> Result<u64, Refusal> {
-    Ok(ctx.store.bundles()?.iter().map(|row| row.bundle.version).fold(ctx.bundle().version(), u64::max) + 1)
+    Ok(versions::lowest_free(ctx.bundle().version(), ctx.store.bundles()?.iter().map(|row| row.bundle.version)))
 }
 
 /// The bundle with a version number.

@@ -151,7 +151,7 @@ export const problems: Translations = {
   "Lockout.AlteredPasskeys":
     "此策略包将使管理员无法再更改策略：下一个策略包需要 {needed} 名管理员签署，但只有 {able} 名能够签署，因为更改 `rp_id`、通行密钥的 `id` 或 `synced` 会使通行密钥失效；请在 `console.toml` 中撤销该更改，或为更多管理员配置密钥文件或新的通行密钥",
   "Lockout.NoProposer":
-    "此策略包将使管理员无法再更改策略：没有客户端持有 TLS 密钥，也没有管理员能使用控制台，因此无人能提交下一个策略包；请登记另一个客户端，在此之前用 `forbid` 阻止被盗的客户端",
+    "此策略包将使管理员无法再更改策略：没有客户端持有 TLS 密钥，也没有管理员能使用控制台，因此无人能提交下一个策略包；请在同一策略包中登记一个不属于任何组的客户端，并先用 `forbid` 阻止被盗的客户端",
 
   "CoverageGap.Batches":
     "会让批量付款绕过限额 {limit:code}，因为该限额只统计操作 `sign`；{remedy}。若去掉该限额的 `action`，它会拒绝此类请求",

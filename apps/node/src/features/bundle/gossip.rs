@@ -6,7 +6,8 @@ use crate::features::bundle::position::Position;
 use crate::features::bundle::propose::Source;
 use crate::features::bundle::query::{Answer, Query, Replies, Reply, Step};
 use crate::features::bundle::{
-    self, BundleContext, BundleState, KnownBundle, collect, consents, polls, propose, renewal, revote, transfer, vote,
+    self, BundleContext, BundleState, KnownBundle, collect, consents, peer_vetoes, polls, propose, renewal, revote,
+    transfer, vote,
 };
 use crate::net::wire;
 use crate::telemetry::causes::tampered;
@@ -143,7 +144,7 @@ pub async fn on_announcement(
     }
     let query = Query::from_proto(&request).ok_or_else(protocol_violation)?;
     for veto in request.vetoes {
-        propose::store_veto(ctx, name, wire::signed_message_from_proto(veto)).await?;
+        peer_vetoes::store(ctx, name, wire::signed_message_from_proto(veto)).await?;
     }
     let mut is_new = false;
     if bundle::find(ctx, name)?.is_none() {
@@ -151,7 +152,12 @@ pub async fn on_announcement(
             Ok(proof) if proof.vote.bundle == name => Source::Quorum { bundle: name, kind: query.kind },
             _ => Source::Peer,
         };
-        transfer::receive(ctx, &from, name, source).await?;
+        match transfer::receive(ctx, &from, name, source).await {
+            // The transfer continues, and holds the lock that an answer would wait for.
+            Err(loading) if loading.reason == Reason::BundleWaits => return Err(loading),
+            Err(refusal) => return Ok(peer_vetoes::answer_for_twin(ctx, name, refusal).await?.into_proto()),
+            Ok(()) => {}
+        }
         is_new = true;
     }
     if !request.certificate.is_empty() {

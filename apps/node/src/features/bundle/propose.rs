@@ -4,7 +4,7 @@
 use crate::clock::now;
 use crate::features::bundle::collect::collect;
 use crate::features::bundle::query::NODE_SEPARATOR;
-use crate::features::bundle::{self, BundleContext, BundleState, editions, membership, revote};
+use crate::features::bundle::{self, BundleContext, BundleState, editions, membership, numbers, revote};
 use crate::state::disk::commit;
 use crate::telemetry::causes::log_cause;
 use prost::Message as _;
@@ -12,13 +12,11 @@ use std::sync::Arc;
 use tally_audit::event::{BundleEvent, EventBody};
 use tally_domain::activation::rounds::VoteKind;
 use tally_domain::activation::{BundleCertificate, BundleName};
-use tally_domain::boot::SignedMessage;
 use tally_domain::reason::Cause;
 use tally_domain::{Digest, Reason, Refusal};
 use tally_policy::{Bundle, BundleVerifyError, SignedBundle, Trust, changes, is_restrictive, was_restrictive_in_0_1};
 use tally_ports::store::{BundleWrite, Write, WriteBatch};
 use tally_proto::v1;
-use tally_signer::veto::SignedVeto;
 
 pub use tally_policy::refusal;
 
@@ -130,7 +128,13 @@ pub(super) async fn store(ctx: &Arc<BundleContext>, bytes: &[u8], source: Source
     let discard = displaces_fork.then_some(BundleWrite::Discard { version: name.version });
     let writes = discard.into_iter().chain([write]).map(Write::Bundle).collect();
     match commit(ctx, WriteBatch { writes, log_entries: vec![entry] }).await {
-        Err(forked) if forked.reason == Reason::BundleForked => Err(log_fork(ctx, bytes, name, forked).await),
+        Err(forked) if forked.reason == Reason::BundleForked => {
+            // A client's bundle is refused, and may be stored nowhere.
+            if source != Source::Client {
+                numbers::note_twin(ctx, &next_bundle);
+            }
+            Err(log_fork(ctx, bytes, name, forked).await)
+        }
         outcome => {
             tracing::warn!(bundle = %name, tightens = is_restrictive, due = due.0, "a new policy bundle was proposed");
             outcome.map(|()| name)
@@ -262,31 +266,6 @@ pub async fn activate_certified(
     });
     work.await.map_err(|_| Reason::Bug)??;
     tracing::warn!(bundle = %name, "a new policy bundle is active");
-    Ok(true)
-}
-
-/// Stores a veto signed by any node that is not declared gone, whichever peer sent it. Returns whether it is new.
-///
-/// # Errors
-/// `PROTOCOL_VIOLATION`, `STORAGE`.
-pub async fn store_veto(ctx: &Arc<BundleContext>, name: BundleName, message: SignedMessage) -> Result<bool, Refusal> {
-    let protocol_violation = || Refusal::new(Reason::ProtocolViolation).with("round", "veto");
-    let (by, veto) = tally_domain::activation::BundleVeto::verify(&message, ctx.bundle().roster())
-        .map_err(|_| protocol_violation())?;
-    if veto.bundle != name {
-        return Err(protocol_violation());
-    }
-    // A malicious node could otherwise veto every renewal and revocation until it is replaced.
-    if bundle::consents::check_gone(ctx, ctx.bundle().roster(), &by).is_ok() {
-        return Ok(false);
-    }
-    let _lock = ctx.proposals.write_lock().await;
-    if bundle::find(ctx, name)?.is_some_and(|known| known.vetoes.iter().any(|v| v.vetoed_by == by)) {
-        return Ok(false);
-    }
-    let signed_veto = SignedVeto { issued_by: by, veto, message };
-    commit(ctx, signed_veto.batch(&ctx.boot, now())).await?;
-    tracing::warn!(bundle = %name, by = %signed_veto.issued_by, "the bundle is vetoed");
     Ok(true)
 }
 

@@ -8,13 +8,14 @@ use crate::features::bundle::stance::Candidate;
 use crate::features::bundle::{self, BundleContext, BundleState, collect, consents, gossip};
 use crate::pipeline::{self, Admitted, Call, RunningRequest, Work};
 use prost::Message as _;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::activation::rounds::is_veto_final;
 use tally_domain::activation::{BundleName, VetoParams};
 use tally_domain::quorum::quorum_without;
 use tally_domain::{ActionKind, ClientId, Intent, NodeName, Reason, Refusal};
-use tally_policy::{changes, revokes_only_from};
+use tally_policy::is_own_revocation;
 use tally_proto::v1;
 use tally_signer::admit::VerifiedIntent;
 use tally_signer::request::ClearedPermit;
@@ -34,7 +35,7 @@ pub async fn veto(ctx: Arc<BundleContext>, call: Call) -> Result<v1::VetoRespons
     Ok(v1::VetoResponse { proposal: Some(proposal(&ctx, vetoed)?), rule, told: Some(acks) })
 }
 
-/// Checks that a vetoed bundle can no longer become active, whether or not the nodes that are gone take part.
+/// Checks that no bundle of the vetoed version can become active, whether or not the nodes that are gone take part.
 async fn check_final(ctx: &Arc<BundleContext>, name: BundleName, replies: &Replies) -> Result<(), Refusal> {
     // Read this first, so that an activation in between cannot make the bundle look overtaken.
     let active = ctx.bundle();
@@ -42,11 +43,22 @@ async fn check_final(ctx: &Arc<BundleContext>, name: BundleName, replies: &Repli
     if known.row.activated.is_some() {
         return Err(Refusal::new(Reason::BundleSettled).with("state", known.state.as_str()));
     }
-    if known.row.previous != Some(active.digest()) {
-        return Ok(());
+
+    let forked = replies.iter().filter(|(_, reply)| reply.has_reason(Reason::BundleForked));
+    let forked: Vec<_> = forked.map(|(node, _)| node.as_str()).collect();
+    let twin = (!forked.is_empty()).then(|| {
+        let detail = "the veto is stored, but another bundle with this version is pending or active; run `tally policy \
+             veto` with a profile of all nodes";
+        Refusal::new(Reason::Participants).with("detail", detail).with("other_bundle_at", forked.join(", "))
+    });
+    if name.version <= active.version() {
+        return twin.map_or(Ok(()), Err);
     }
+
     let roster = active.roster();
-    let removed = Candidate::load(ctx, known).await?.change.removed;
+    // Even if this bundle is overtaken, a node that never stored it may hold a pending one with its version.
+    let is_overtaken = known.row.previous != Some(active.digest());
+    let removed = if is_overtaken { BTreeSet::new() } else { Candidate::load(ctx, known).await?.change.removed };
     let blocks = |node: &NodeName| replies.get(node).is_some_and(|reply| reply.has_reason(Reason::BundleVetoed));
     let is_blocked = |excluded| {
         let quorum = quorum_without(roster, excluded);
@@ -58,10 +70,12 @@ async fn check_final(ctx: &Arc<BundleContext>, name: BundleName, replies: &Repli
     if is_blocked(&removed) && is_blocked(&gone) {
         return Ok(());
     }
+
     let others: Vec<_> = replies.keys().filter(|node| !blocks(node)).map(NodeName::as_str).collect();
     let detail =
         "the veto is stored, but too few nodes confirm that it came in time; the bundle may still become active";
-    Err(Refusal::new(Reason::Participants).with("detail", detail).with("not_confirmed_by", others.join(", ")))
+    let refusal = twin.unwrap_or_else(|| Refusal::new(Reason::Participants).with("detail", detail));
+    Err(refusal.with("not_confirmed_by", others.join(", ")))
 }
 
 fn admit(ctx: &BundleContext, verified: VerifiedIntent, _: Option<&[u8]>) -> Admitted<Veto> {
@@ -99,8 +113,8 @@ impl Work for Veto {
 }
 
 /// Checks that a client may veto a bundle. The node must know the bundle, or a typo could look like a successful veto.
-/// The bundle must not be active or replaced yet. A client cannot veto a bundle that only removes its own rights,
-/// because its keys may have been stolen.
+/// The bundle must not be active or replaced yet. A client cannot veto its own revocation, because its keys may have
+/// been stolen.
 fn check_may_veto(ctx: &BundleContext, name: BundleName, client: &ClientId) -> Result<(), Refusal> {
     match bundle::by_version(ctx, name.version)? {
         known if known.row.bundle != name => Err(Reason::BundleNotFound.into()),
@@ -108,10 +122,10 @@ fn check_may_veto(ctx: &BundleContext, name: BundleName, client: &ClientId) -> R
         known if known.state == BundleState::Void => Ok(()),
         known if known.state.is_open() || known.state == BundleState::Vetoed => {
             let next = bundle::load_stored(ctx, &name.digest)?;
-            if !revokes_only_from(&changes(&ctx.bundle(), &next), client) {
+            if !is_own_revocation(&ctx.bundle(), &next, client) {
                 return Ok(());
             }
-            let detail = "the bundle only removes rights from the requesting client; another client must veto it";
+            let detail = "the bundle revokes rights of the requesting client, or of a person who may have its keys";
             Err(Refusal::new(Reason::PolicyDenied).with("detail", detail))
         }
         known => Err(Refusal::new(Reason::BundleSettled).with("state", known.state.as_str())),
