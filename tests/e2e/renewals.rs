@@ -141,7 +141,7 @@ async fn a_renewal_and_a_change_never_split_the_votes() {
 async fn next_version_skips_a_void_bundle_that_only_one_node_has_seen() {
     let (mut cluster, first, _chat) = start(Cluster::prepare(3)).await;
     (0..2).for_each(|i| cluster.kill(i));
-    admins::propose(&cluster.at(2), &first.next(7, PERMISSIVE, &[ALICE, BOB])).await.unwrap();
+    admins::propose(&cluster.at(2), &first.next(3, PERMISSIVE, &[ALICE, BOB])).await.unwrap();
     cluster.kill(2);
     for i in 0..2 {
         cluster.launch(i, &[]);
@@ -153,7 +153,7 @@ async fn next_version_skips_a_void_bundle_that_only_one_node_has_seen() {
 
     cluster.launch(2, &[]);
     cluster.wait_serving(2).await;
-    expect(&cluster, 0, "tally policy fetch next", "has `version = 8`");
+    expect(&cluster, 0, "tally policy fetch next", "has `version = 4`");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,5 +1,7 @@
 //! A bundle can always get a successor, whatever rivals, vetoes and lost nodes interrupt the vote.
 
+mod versions;
+
 use crate::harness::admins::{self, ALICE, BOB, DAY_MS, RESTRICTIVE, TestBundle, propose, veto, wait_active};
 use crate::harness::cluster::{Cluster, ClusterSpec};
 use crate::harness::requests::reason;

@@ -8,8 +8,10 @@ mod explain;
 mod fetch;
 mod history;
 mod init;
+mod known;
 mod limits;
 mod live;
+mod lockout;
 mod nodes;
 mod pair;
 mod prove;
@@ -20,6 +22,7 @@ mod sign;
 mod simulate;
 mod steps;
 mod test;
+mod veto;
 
 pub use fetch::{ActiveBundle, Fetch};
 pub use simulate::simulate_intent;
@@ -40,7 +43,7 @@ pub enum Policy {
     },
     /// Add clients, nodes and admins to a bundle's roster, or start a cluster's first bundle with them.
     Enrol(enrol::Enrol),
-    /// Download the active bundle, and unpack its files as a draft with the next version number.
+    /// Download the active bundle, and unpack its files as a draft with a free version number.
     ///
     /// More than half of the nodes in the profile must have the same active bundle.
     Fetch(Fetch),
@@ -109,7 +112,8 @@ pub enum Policy {
     },
     /// Veto a time-locked bundle or a scheduled renewal, so that it does not become active.
     ///
-    /// The veto can be sent to any one node. The bundle's version number cannot be reused.
+    /// Asks every node of the profile, and vetoes each bundle with this version. Succeeds only if none of them can
+    /// become active any more. The version number cannot be reused.
     Veto {
         /// The version number of the bundle.
         version: u64,
@@ -117,7 +121,7 @@ pub enum Policy {
         #[arg(long, default_value = "")]
         note: String,
     },
-    /// List the bundles that a node knows, with the status, the signers and the changes of each.
+    /// List the bundles that any node knows, with the status, the signers and the changes of each.
     #[command(alias = "status")]
     History {
         /// Show the signers and changes of all bundles, not only of the last ten.
@@ -187,7 +191,7 @@ impl Policy {
             Self::Propose { file, second: None } => live::propose(profile, &file).await,
             Self::Renew(renew) => renew.run(&profile.client()?).await,
             Self::Activate { version } => live::activate(profile, version).await,
-            Self::Veto { version, note } => live::veto(profile, version, &note).await,
+            Self::Veto { version, note } => veto::run(&profile.client()?, version, &note).await,
             Self::History { verbose } => history::run(&profile.client()?, verbose).await,
             Self::Simulate(simulate) => simulate.run(profile).await,
             Self::Explain { id, verbose } => explain::run(profile, id, verbose).await,

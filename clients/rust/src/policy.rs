@@ -98,7 +98,9 @@ impl Client {
     /// # Errors
     /// [`ClientError`].
     pub async fn policy_history(&self) -> Result<Vec<ProposalInfo>, ClientError> {
-        let send = |c, r: v1::HistoryRequest| async move { service(c).history(r).await };
+        let send = |c, r: v1::HistoryRequest| async move {
+            service(c).max_decoding_message_size(response::LIST_MAX_BYTES).history(r).await
+        };
         self.call(READ, v1::HistoryRequest::default(), send, response::history).await
     }
 

@@ -14,6 +14,7 @@ pub mod clock;
 pub mod crosscheck;
 pub mod disk;
 pub mod ecdsa_der;
+pub mod every_node;
 pub mod evm_tx;
 pub mod formatting;
 pub mod input;

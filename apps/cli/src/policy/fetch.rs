@@ -1,16 +1,18 @@
 //! `tally policy fetch`: downloads the active bundle and its files, as the basis for the next bundle.
 
+use super::known::Histories;
 use super::show;
 use futures_util::future::join_all;
 use serde_json::json;
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use tally_cli_support::bundle::read;
 use tally_cli_support::disk::{self, Mode};
+use tally_cli_support::every_node;
 use tally_cli_support::output::{CommandOutput, UsageError, error_chain, field};
 use tally_client::{Client, Exit};
+use tally_domain::Edition;
 use tally_domain::next_step::{Actor, NextStep, shell_quote};
-use tally_policy::Files;
+use tally_policy::{Files, versions};
 use tally_policy_tools::Edit;
 
 /// `tally policy fetch`
@@ -26,14 +28,10 @@ pub struct Fetch {
     keep_version: bool,
 }
 
-/// The maximum distance of a pending bundle's version from the active one. Any one node can report a version, and it
-/// must not be able to make the admins use up all version numbers.
-const VERSION_GAP_MAX: u64 = 1_000;
-
 /// The bundle that is active at a majority of endpoints.
 pub struct ActiveBundle {
     pub files: Files,
-    /// The lowest version above those of the active, pending and scheduled bundles.
+    /// The lowest free version.
     pub next_version: u64,
     pub signed: Vec<u8>,
     dir: PathBuf,
@@ -105,8 +103,7 @@ impl Fetch {
         dir: PathBuf,
         out: PathBuf,
     ) -> anyhow::Result<(CommandOutput, Option<ActiveBundle>)> {
-        let mut seen = BTreeSet::new();
-        let endpoints = client.endpoints().enumerate().filter(|(_, endpoint)| seen.insert(*endpoint));
+        let endpoints = every_node::endpoints(client).into_iter();
         let clients: Vec<_> = endpoints.filter_map(|(i, endpoint)| Some((endpoint, client.only(i)?.once()))).collect();
         let responses = clients.iter().map(async |(endpoint, node)| (*endpoint, fetch_active_bundle(node).await));
         let responses = join_all(responses).await;
@@ -141,9 +138,12 @@ impl Fetch {
         let version = bundle.version();
         let dir_text = shell_quote(&dir);
         let file = shell_quote(&out);
-        let answering = clients.iter().zip(&responses).filter(|(_, (_, response))| response.is_ok());
-        let next_version = next_version(answering.map(|((_, node), _)| node), version).await;
-        let text = format!("wrote version {version} to {file}, and its files to {dir_text}\n{lines}");
+        // A client that cannot read the history may still fetch.
+        let next_version = Histories::ask(client).await.next_version(bundle);
+        let mut text = format!("wrote version {version} to {file}, and its files to {dir_text}\n{lines}");
+        if !versions::allowed(version, bundle.edition()).contains(&next_version) {
+            text += &format!("\n{}", field("warning", no_free_version(bundle.edition())));
+        }
         let header = show::header_json(bundle.header(), &bundle.digest().to_string());
         let json = json!({ "bundle": header, "dir": dir, "file": out, "nodes": nodes, "next_version": next_version });
         let output = CommandOutput::success(text, json);
@@ -151,14 +151,8 @@ impl Fetch {
     }
 }
 
-/// The lowest version above all that any of these nodes has stored. One node's history is not enough: a node that was
-/// down never learns of a bundle that became void meanwhile, but the other nodes refuse to reuse that bundle's version.
-async fn next_version(nodes: impl Iterator<Item = &Client>, active: u64) -> u64 {
-    let histories = join_all(nodes.map(Client::policy_history)).await;
-    // A client that cannot read the history may still fetch.
-    let stored = histories.into_iter().flat_map(Result::unwrap_or_default).map(|known| known.name.version);
-    let plausible = stored.filter(|version| version.saturating_sub(active) <= VERSION_GAP_MAX);
-    plausible.fold(active, u64::max).saturating_add(1)
+pub fn no_free_version(edition: Edition) -> String {
+    format!("earlier proposals have taken every version that edition {edition} allows; {}", versions::remedy())
 }
 
 async fn fetch_active_bundle(node: &Client) -> anyhow::Result<read::LoadedBundle> {

@@ -1,6 +1,7 @@
-//! `tally policy history`: lists the bundles that a node knows, with their signers and changes.
+//! `tally policy history`: lists the bundles that any node knows, with their signers and changes.
 
 use super::diff::{direction_label, printable};
+use super::known::{Histories, Holder, KnownBundle, is_pending};
 use serde_json::json;
 use tally_cli_support::formatting::utc;
 use tally_cli_support::output::{CommandOutput, Progress, field, merge};
@@ -10,25 +11,38 @@ use tally_client::{BundleDetails, Client, ProposalInfo};
 const DESCRIBED: usize = 10;
 
 pub async fn run(client: &Client, verbose: bool) -> anyhow::Result<CommandOutput> {
-    let all = client.policy_history().await?;
+    let histories = Histories::require(client).await?;
+    let all = histories.all();
+    let unanswered = histories.unanswered();
     if all.is_empty() {
         let text = "no signed bundle: the policy is an unsigned directory, which is allowed only in development mode";
-        return Ok(CommandOutput::success(text, json!({ "bundles": [] })));
+        return Ok(CommandOutput::success(text, json!({ "bundles": [], "unanswered": unanswered })));
     }
+
     let active = client.policy().await.ok();
     let expiry = active.and_then(|active| Some((active.digest, active.not_after?)));
     let expired = expiry.filter(|(_, end)| *end <= tally_cli_support::clock::now());
+
     let _progress = Progress::start("comparing bundles", None);
     let undescribed = if verbose { 0 } else { all.len().saturating_sub(DESCRIBED) };
     let mut lines = Vec::new();
     let mut bundles = Vec::new();
-    for (index, bundle) in all.iter().enumerate() {
-        let details = if index < undescribed { Ok(None) } else { client.policy_details(bundle.name.version).await };
+    for (index, known) in all.iter().enumerate() {
+        let Holder { node, bundle, .. } = known.typical;
+        // Decoys with higher versions must not hide what a pending bundle changes.
+        let is_open = known.holders.iter().any(|holder| is_pending(holder.bundle));
+        let is_described = is_open || index >= undescribed;
+        let details = if is_described { node.policy_details(bundle.name.version).await } else { Ok(None) };
+
         let mut below = match &details {
             Ok(details) => details.iter().flat_map(|details| detail_lines(bundle, details)).collect(),
             Err(error) => vec![field("not described", error)],
         };
         below.extend(bundle.vetoed_by.iter().map(|node| field("vetoed by", node)));
+        if is_open {
+            below.extend(disagreement(known, &all, histories.answering()));
+        }
+
         lines.push(match expired {
             Some((digest, end)) if digest == bundle.name.digest => {
                 format!("{}  EXPIRED at {}", headline(bundle), utc(end))
@@ -36,12 +50,33 @@ pub async fn run(client: &Client, verbose: bool) -> anyhow::Result<CommandOutput
             _ => headline(bundle),
         });
         lines.extend(below.iter().map(|line| format!("     {}", printable(line))));
-        bundles.push(merge(json!(bundle), json!({ "details": details.ok().flatten() })));
+        let view = |holder: &Holder<'_>| json!({ "endpoint": holder.endpoint, "state": holder.bundle.state });
+        let nodes: Vec<_> = known.holders.iter().map(view).collect();
+        bundles.push(merge(json!(bundle), json!({ "details": details.ok().flatten(), "nodes": nodes })));
     }
+
     if undescribed > 0 {
         lines.push(format!("--verbose also shows the signers and changes of the bundles before the last {DESCRIBED}"));
     }
-    Ok(CommandOutput::success(lines.join("\n"), json!({ "bundles": bundles })))
+    lines.extend(unanswered.iter().map(|endpoint| field("no answer", format!("{endpoint} may hold other bundles"))));
+    Ok(CommandOutput::success(lines.join("\n"), json!({ "bundles": bundles, "unanswered": unanswered })))
+}
+
+/// Says where a pending bundle is, unless all answering nodes have it in the same state.
+fn disagreement(known: &KnownBundle<'_>, all: &[KnownBundle<'_>], answering: usize) -> Vec<String> {
+    let ProposalInfo { name, state, .. } = known.typical.bundle;
+    if known.holders.iter().filter(|holder| holder.bundle.state == *state).count() == answering {
+        return Vec::new();
+    }
+
+    let place = |holder: &Holder<'_>| field("at", format!("{}: {}", holder.endpoint, holder.bundle.state));
+    let mut lines: Vec<_> = known.holders.iter().map(place).collect();
+    let version = name.version;
+    if all.iter().filter(|other| other.typical.bundle.name.version == version).count() > 1 {
+        let text = format!("another bundle has this version; `tally policy veto {version}` stops them all");
+        lines.push(field("FORK", text));
+    }
+    lines
 }
 
 fn headline(bundle: &ProposalInfo) -> String {
@@ -51,7 +86,7 @@ fn headline(bundle: &ProposalInfo) -> String {
         (_, Some(at), _) => format!("since {}", utc(at)),
         _ => format!("seen {}", utc(bundle.first_seen)),
     };
-    format!("{:>5}  {:<9}  {when}  {}", bundle.name.version, bundle.state, bundle.name.digest)
+    format!("{:>5}  {:<9}  {when}  {}", bundle.name.version, printable(&bundle.state), bundle.name.digest)
 }
 
 fn detail_lines(bundle: &ProposalInfo, details: &BundleDetails) -> Vec<String> {

@@ -1,20 +1,18 @@
-//! `tally policy propose|activate|veto|show --active`: the bundles that nodes know.
+//! `tally policy propose|activate|show --active`: the bundles that nodes know.
 //!
 //! A proposed bundle is `waiting` during its time lock, and then `ready` until a quorum of nodes has voted to make it
 //! `active`. It never becomes active if it is `vetoed` in time, or `overtaken` by another successor of the same bundle.
 //! A renewal can also be `scheduled`, `held` while another bundle is pending, or `void`.
 
+use super::known::is_pending;
 use crate::freeze::delivery_lines;
-use crate::intents::IntentStore;
 use serde_json::json;
 use std::path::Path;
 use tally_cli_support::bundle::read;
 use tally_cli_support::formatting::utc;
 use tally_cli_support::output::{CommandOutput, Progress, field, merge, metadata_lines, refusal_json};
 use tally_cli_support::profile::ProfileArg;
-use tally_client::{
-    Client, ClientError, Code, Exit, NodeInfo, NotActive, ProposalInfo, Proposed, Refused, RequestParams,
-};
+use tally_client::{Client, ClientError, Exit, NodeInfo, NotActive, ProposalInfo, Proposed};
 use tally_domain::health::bundle_expiry;
 use tally_domain::next_step::{Actor, NextStep};
 use tally_domain::{Digest, EcdsaEngine, NodeName, Reason, UnixMillis};
@@ -28,7 +26,13 @@ const READY: &str = "ready";
 pub async fn propose(profile: &ProfileArg, file: &Path) -> anyhow::Result<CommandOutput> {
     let signed = read::signed(file)?;
     // The nodes decide whether the bundle is valid. They may read a newer edition than this program.
-    let review = read::load(file).map(|draft| Review::new(&draft.bundle, &draft.files));
+    let draft = read::load(file);
+    let client = profile.client()?;
+    if let Ok(draft) = &draft {
+        super::lockout::check_proposal(&client, &draft.bundle).await?;
+    }
+
+    let review = draft.map(|draft| Review::new(&draft.bundle, &draft.files));
     let extend = |output: CommandOutput, proposal: &ProposalInfo| {
         let output = match &review {
             Ok(review) => super::review::append(output, review),
@@ -36,7 +40,7 @@ pub async fn propose(profile: &ProfileArg, file: &Path) -> anyhow::Result<Comman
         };
         output.next_steps(super::steps::after_proposal(proposal, &signed, file))
     };
-    propose_signed(&profile.client()?, &signed, extend).await
+    propose_signed(&client, &signed, extend).await
 }
 
 /// Proposes a bundle. `extend` adds to the output, before the next steps.
@@ -147,7 +151,6 @@ fn outcome(proposed: &Proposed, known_proposals: &[ProposalInfo], until: Option<
 
 /// Returns the pending bundles that have the same predecessor as `p`. At most one successor ever becomes active.
 fn competing<'a>(proposals: &'a [ProposalInfo], p: &ProposalInfo) -> Vec<&'a ProposalInfo> {
-    let is_pending = |other: &ProposalInfo| matches!(other.state.as_str(), "waiting" | READY | "scheduled" | "held");
     proposals.iter().filter(|other| is_pending(other) && other.name != p.name && other.previous == p.previous).collect()
 }
 
@@ -168,7 +171,7 @@ fn competition_line(p: &ProposalInfo, other: &ProposalInfo) -> Option<String> {
         "active" => Some(field(
             "supersedes",
             format!(
-                "version {competitor}, which was pending: sign its changes again under the next version number; \
+                "version {competitor}, which was pending: sign its changes again under a free version number; \
                  their time lock restarts"
             ),
         )),
@@ -235,53 +238,6 @@ fn activation_output(version: u64, outcome: Result<ProposalInfo, ClientError>) -
     CommandOutput::success(lines.join("\n"), json!(activated))
 }
 
-/// `tally policy veto VERSION`
-pub async fn veto(profile: &ProfileArg, version: u64, note: &str) -> anyhow::Result<CommandOutput> {
-    let client = profile.client()?;
-    let store = IntentStore::for_profile(profile.path()?);
-    let history = client.policy_history().await?;
-    let proposal = history.into_iter().find(|p| p.name.version == version);
-    let proposal = proposal.ok_or_else(|| bundle_not_found(&client, version))?;
-    let prepared = store.prepare(&client, RequestParams::veto_policy(proposal.name)?.note(note), None)?;
-    let outcome = client.veto(&prepared.intent).await;
-    let refused = outcome.as_ref().err().and_then(ClientError::refused);
-    let not_final =
-        refused.filter(|refused| refused.reason == Reason::Participants).map(|refused| not_final(version, refused));
-    let vetoed = match store.finish(&prepared, outcome) {
-        Ok(vetoed) => vetoed,
-        Err(error) => return not_final.ok_or_else(|| error.into()),
-    };
-    let mut lines = vec![match &vetoed.rule {
-        Some(rule) => format!("VETOED version {version}, permitted by rule {rule}"),
-        None => format!("VETOED version {version} (already done by this request)"),
-    }];
-    lines.push(field("request", prepared.intent.request_id()));
-    lines.extend(detail_lines(&vetoed.proposal));
-    lines.extend(delivery_lines(&vetoed.told));
-    Ok(CommandOutput::success(lines.join("\n"), json!(vetoed.proposal)))
-}
-
-/// Reports a veto that is stored, but may have come too late.
-fn not_final(version: u64, refused: &Refused) -> CommandOutput {
-    let text = format!("NOT FINAL: version {version} may still become active\n{}", metadata_lines(refused).join("\n"));
-    let repeat = NextStep::new(Actor::AnyOperator, "when all nodes are reachable, run");
-    let replace = NextStep::new(
-        Actor::Admin,
-        "if the veto stays open, activate another bundle; freeze keys that are at risk until then",
-    );
-    CommandOutput::with_exit(Exit::Unavailable, text, refusal_json(refused))
-        .next_steps([repeat.command(format!("tally policy veto {version}")), replace])
-}
-
-/// Builds the error that a node returns when asked to activate an unknown version.
-fn bundle_not_found(client: &Client, version: u64) -> ClientError {
-    let metadata = std::iter::once(("version".to_owned(), version.to_string())).collect();
-    let endpoint = client.endpoints().next().unwrap_or_default().to_owned();
-    let reason = Reason::BundleNotFound;
-    let code = Code::NotFound;
-    ClientError::Refused(Box::new(Refused { endpoint, reason, code, metadata, retry_after: None }))
-}
-
 /// `tally policy show --active`
 pub async fn active(profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
     let client = profile.client()?;
@@ -337,7 +293,7 @@ fn headline(p: &ProposalInfo) -> String {
     }
 }
 
-fn detail_lines(p: &ProposalInfo) -> Vec<String> {
+pub fn detail_lines(p: &ProposalInfo) -> Vec<String> {
     let names = |nodes: &[NodeName]| nodes.iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ");
     let mut lines = vec![field("bundle", p.name.digest)];
     for (name, nodes) in [("voted by", &p.voted_by), ("vetoed by", &p.vetoed_by)] {

@@ -53,7 +53,7 @@ pub struct Nodes {
     rebuild: bool,
     /// First download the active bundle to DIR and DIR.bundle, as `tally policy fetch` does.
     ///
-    /// The new bundle then gets a higher version than all pending and scheduled bundles.
+    /// The new bundle then gets a free version, above that of any pending change of nodes.
     #[arg(long, conflicts_with = "rebuild")]
     fetch: bool,
     /// Show the change, without writing anything.

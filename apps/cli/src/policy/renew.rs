@@ -1,6 +1,7 @@
 //! `tally policy renew`: fetches the active bundle, signs its renewal, and proposes it once enough admins have signed.
 
-use super::fetch::Fetch;
+use super::fetch::{Fetch, no_free_version};
+use super::known::Histories;
 use super::{live, show, sign};
 use anyhow::ensure;
 use serde_json::{Value, json};
@@ -14,7 +15,7 @@ use tally_domain::next_step::{Actor, NextStep, shell_quote};
 use tally_domain::time::parse_duration_ms;
 use tally_domain::{Reason, UnixMillis};
 use tally_policy::renewal::{BACKDATE_MS, check_start, is_supported};
-use tally_policy::{Bundle, Files, SignedBundle};
+use tally_policy::{Bundle, Files, SignedBundle, versions};
 use tally_policy_tools::renewal;
 
 /// `tally policy renew`
@@ -95,9 +96,7 @@ impl Renew {
             disk::replace(&file, signed.to_bytes())?;
         }
         if is_complete {
-            let header = show::header_json(signed.header(), &signed.digest().to_string());
-            let details = CommandOutput::success(notes.join("\n"), header);
-            return live::propose_signed(client, &signed, |output, _| output.with_part("renewal", details)).await;
+            return propose(client, &signed, &notes).await;
         }
         let quoted = shell_quote(&file);
         let flag = if self.supersede { " --supersede" } else { "" };
@@ -118,6 +117,13 @@ impl Renew {
             self.start.is_none() || is_supported(&active.bundle),
             "--start requires bundle edition 3; renew now without it, or first activate a bundle with `edition = 3`"
         );
+        let edition = active.bundle.edition();
+        ensure!(
+            versions::allowed(active.bundle.version(), edition).contains(&version),
+            "nothing was signed: {}; `tally policy fetch DIR` writes its draft",
+            no_free_version(edition)
+        );
+
         let files = self.files(active, version)?;
         Ok(SignedBundle::pack(&files, Some(&active.bundle), sign::validity(&files, self.start, self.days))?)
     }
@@ -161,7 +167,8 @@ impl Renew {
         signed: &SignedBundle,
         start: Option<UnixMillis>,
     ) -> anyhow::Result<Option<CommandOutput>> {
-        for other in client.policy_history().await?.iter().filter(|other| other.name.digest != signed.digest()) {
+        let histories = Histories::require(client).await?;
+        for other in histories.agreed().into_iter().filter(|other| other.name.digest != signed.digest()) {
             let version = other.name.version;
             ensure!(
                 version != signed.header().version,
@@ -201,6 +208,22 @@ impl Renew {
         error.refused().is_some_and(|refused| {
             refused.reason == Reason::BundleExpired || (self.supersede && refused.metadata.contains_key("expired"))
         })
+    }
+}
+
+/// Proposes the renewal to a second node if most do not have it afterwards. The first may be cut off, or lie.
+async fn propose(client: &Client, signed: &SignedBundle, notes: &[String]) -> anyhow::Result<CommandOutput> {
+    let propose_to = async |nodes: &Client| {
+        let header = show::header_json(signed.header(), &signed.digest().to_string());
+        let details = CommandOutput::success(notes.join("\n"), header);
+        live::propose_signed(nodes, signed, |output, _| output.with_part("renewal", details)).await
+    };
+    let outcome = propose_to(client).await;
+
+    let histories = Histories::ask(client).await;
+    match histories.last_node() {
+        Some(other) if !histories.is_agreed(signed.digest()) => propose_to(other).await,
+        _ => outcome,
     }
 }
 

@@ -74,10 +74,12 @@ impl Sign {
         let files = bundle::files(&self.dir)?;
         let bundle = bundle::load(&self.dir, &files)?;
         let previous = self.previous.as_deref().map(read::load).transpose()?;
+        bundle.check_admins_can_sign(previous.as_ref().map(|read| &read.bundle)).context("nothing was signed")?;
         let warning = match &previous {
             Some(previous) => {
                 bundle.check_engine_follows(&previous.bundle).context("nothing was signed")?;
-                preflight::check(profile, &previous.bundle, &bundle).await?
+                let bundles = if self.split.is_some() { 2 } else { 1 };
+                preflight::check(profile, &previous.bundle, &bundle, bundles).await?
             }
             None => None,
         };

@@ -1,37 +1,55 @@
 //! Asks the nodes whether they would refuse a bundle, before the admins spend their signatures on it. Signing also
 //! works without a profile or a network.
 
+use crate::policy::known::Histories;
 use futures_util::future::join_all;
 use tally_cli_support::output::field;
 use tally_cli_support::profile::ProfileArg;
-use tally_client::{Client, NodeInfo};
+use tally_client::{Client, NodeInfo, ProposalInfo};
 use tally_domain::{Edition, EditionRule, NodeName};
-use tally_policy::{Bundle, renewal};
+use tally_policy::Bundle;
 
 /// Fails if the nodes would refuse the bundle. Returns a warning if it is not known whether they support its edition.
-pub async fn check(profile: &ProfileArg, previous: &Bundle, bundle: &Bundle) -> anyhow::Result<Option<String>> {
+/// `bundles` is the number of consecutive versions that the draft needs.
+pub async fn check(
+    profile: &ProfileArg,
+    previous: &Bundle,
+    bundle: &Bundle,
+    bundles: u64,
+) -> anyhow::Result<Option<String>> {
     let client = profile.client().ok();
     let nodes: Vec<_> = (0..).map_while(|index| Some(client.as_ref()?.only(index)?.once())).collect();
-    if renewal::is_supported(previous) {
-        check_version(&nodes, previous, bundle).await?;
+    if let Some(client) = &client {
+        check_version(&Histories::ask(client).await, previous, bundle.version(), bundles)?;
     }
     if previous.edition() < bundle.edition() { check_edition(&nodes, bundle).await } else { Ok(None) }
 }
 
-/// A renewal that was signed weeks ago is easy to forget, and a second bundle with its version would be a fork.
-async fn check_version(nodes: &[Client], previous: &Bundle, bundle: &Bundle) -> anyhow::Result<()> {
-    let mut histories = join_all(nodes.iter().map(Client::policy_history)).await.into_iter().flatten();
+/// A bundle that was signed weeks ago is easy to forget, and a second one with its version would be a fork.
+fn check_version(histories: &Histories, previous: &Bundle, version: u64, bundles: u64) -> anyhow::Result<()> {
     // The profile may belong to another cluster.
-    let known =
-        histories.find(|all| all.iter().any(|known| known.name.digest == previous.digest())).unwrap_or_default();
-    let version = bundle.version();
-    let next = known.iter().map(|known| known.name.version).fold(version, u64::max).saturating_add(1);
-    match known.iter().find(|known| known.name.version == version).map(|known| known.state.as_str()) {
-        Some(state @ ("scheduled" | "held" | "void")) => anyhow::bail!(
-            "nothing was signed: version {version} belongs to a {state} renewal; set `version = {next}` in bundle.toml"
-        ),
-        _ => Ok(()),
+    if !histories.is_agreed(previous.digest()) {
+        return Ok(());
     }
+
+    let agreed = histories.agreed();
+    let taken_from = |first: u64| {
+        agreed.iter().filter(move |known| (first..first.saturating_add(bundles)).contains(&known.name.version))
+    };
+    // This very bundle may have been proposed already, and now gets one more signature.
+    let may_be_same = |known: &ProposalInfo| match known.state.as_str() {
+        "waiting" | "ready" => (known.name.version == version) == (known.previous == Some(previous.digest())),
+        state => matches!(state, "active" | "replaced"),
+    };
+    let Some(other) = taken_from(version).find(|known| !may_be_same(known)) else { return Ok(()) };
+
+    let next = (histories.next_version(previous)..u64::MAX).find(|first| taken_from(*first).next().is_none());
+    anyhow::bail!(
+        "nothing was signed: version {} belongs to a bundle that is {}; set `version = {}` in bundle.toml",
+        other.name.version,
+        other.state,
+        next.unwrap_or(u64::MAX)
+    )
 }
 
 async fn check_edition(nodes: &[Client], bundle: &Bundle) -> anyhow::Result<Option<String>> {
