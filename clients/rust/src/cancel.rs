@@ -3,8 +3,11 @@
 use crate::client::{Client, has_reason};
 use crate::error::ClientError;
 use crate::response::{self, RequestInfo};
+use crate::retry::RetryPlan;
 use crate::timeouts::READ;
 use futures_util::future::join_all;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use tally_domain::cancel::{CANCELLATION_TYPE, Cancellation};
 use tally_domain::dsse::Envelope;
 use tally_domain::{ActionKind, Reason, RequestId};
@@ -12,8 +15,17 @@ use tally_proto::v1;
 use tally_proto::v1::signing_service_client::SigningServiceClient;
 
 /// A node confirms a peer's cancellation of another intent under the same ID only after it has stored one of its own
-/// intent. That takes a second round.
-const ROUNDS: usize = 2;
+/// intent. That takes a second round, and a third outlasts a short outage.
+const ROUNDS: u32 = 3;
+
+/// The number of confirmations that outweigh a refusal. One alone could be a lie.
+const CONFIRMATIONS: usize = 2;
+
+/// The cancellation of one intent, and the nodes that get it.
+struct Target {
+    signed: Envelope,
+    nodes: Vec<Client>,
+}
 
 impl Client {
     /// Cancels one of this client's own requests, such as one to sign or reveal. Once this succeeds, the request can
@@ -33,43 +45,56 @@ impl Client {
     /// # Ok(()) }
     /// ```
     pub async fn cancel_request(&self, id: RequestId) -> Result<RequestInfo, ClientError> {
-        let cancellations = Box::pin(self.cancellations(id)).await?;
-        let mut round = 1;
-        loop {
-            let calls: Vec<_> = cancellations.iter().map(|(node, signed)| node.send_cancellation(signed)).collect();
-            match combine(join_all(calls).await) {
-                Err(error) if error.is_transient() && round < ROUNDS => round += 1,
-                outcome => return outcome,
-            }
+        let targets = Box::pin(self.targets(id)).await?;
+        let mut plan = RetryPlan::new(1, ROUNDS);
+        let mut outcome = Err(no_answer());
+        while outcome.as_ref().is_err_and(ClientError::is_transient)
+            && let Some(round) = plan.next(getrandom::u32().map_err(|_| ClientError::Randomness)?)
+        {
+            tokio::time::sleep(round.pause).await;
+            let outcomes = join_all(targets.iter().map(Target::send).collect::<Vec<_>>()).await;
+            // Each intent under the ID must be cancelled.
+            outcome = outcomes.into_iter().min_by_key(Result::is_ok).unwrap_or(outcome);
         }
+        outcome
     }
 
-    /// Each node that answers, with the cancellation to send to it.
-    async fn cancellations(&self, id: RequestId) -> Result<Vec<(Self, Envelope)>, ClientError> {
-        let look_up = |node: Self| async move { (node.request(id).await, node) };
-        let views = join_all(self.each_node().map(look_up).collect::<Vec<_>>()).await;
+    /// The cancellations of the intents that nodes hold under an ID, with the most common one first.
+    async fn targets(&self, id: RequestId) -> Result<Vec<Target>, ClientError> {
+        let mut views = look_up(self.each_node().collect(), id).await;
+        // A node that is only faster than the others must not decide alone.
+        let patient: Vec<_> = (0..).map_while(|index| self.pinned(index)).collect();
+        if views.iter().filter(|view| !view.as_ref().is_err_and(ClientError::is_transient)).count() < CONFIRMATIONS {
+            views = look_up(patient.clone(), id).await;
+        }
 
-        let mut cancellations = Vec::new();
+        let mut holders = BTreeMap::<_, Vec<Self>>::new();
         let mut unaware = Vec::new();
-        for (view, node) in views {
-            match view.and_then(|request| self.cancellation(&request)) {
-                Ok(signed) => cancellations.push((node, signed)),
+        for (view, node) in views.into_iter().zip(patient) {
+            match view.and_then(|request| self.cancellation(id, &request)) {
+                Ok(cancellation) => holders.entry(cancellation).or_default().push(node),
                 Err(error) if has_reason(&error, Reason::RequestNotFound) => unaware.push(node),
                 Err(_) => {}
             }
         }
-
-        let Some((_, known)) = cancellations.first().cloned() else {
+        if holders.is_empty() {
             // This says why there is nothing to cancel, unless the request has arrived meanwhile.
-            let request = self.find_request(id).await?;
-            return Ok(vec![(self.clone(), self.cancellation(&request)?)]);
-        };
-        cancellations.extend(unaware.into_iter().map(|node| (node, known.clone())));
-        Ok(cancellations)
+            holders.insert(self.cancellation(id, &self.find_request(id).await?)?, vec![self.clone()]);
+        }
+
+        let mut targets = Vec::new();
+        for (cancellation, nodes) in holders {
+            targets.push(Target { signed: self.profile().intent_key()?.seal(CANCELLATION_TYPE, cancellation)?, nodes });
+        }
+        targets.sort_by_key(|target| Reverse(target.nodes.len()));
+        if let Some(most_common) = targets.first_mut() {
+            most_common.nodes.extend(unaware);
+        }
+        Ok(targets)
     }
 
-    /// The signed cancellation of a request.
-    fn cancellation(&self, request: &RequestInfo) -> Result<Envelope, ClientError> {
+    /// The encoded cancellation of a request. The ID is the caller's, or a node could have any request cancelled.
+    fn cancellation(&self, id: RequestId, request: &RequestInfo) -> Result<Vec<u8>, ClientError> {
         let profile = self.profile();
         let not_cancellable = ClientError::Order {
             field: "action",
@@ -81,12 +106,12 @@ impl Client {
             cluster: profile.cluster.clone(),
             tenant: profile.tenant.clone(),
             client: profile.client.clone(),
-            request_id: request.request_id,
+            request_id: id,
             intent_digest: request.intent_digest,
             key: request.key.clone(),
             action: action.category(),
         };
-        profile.intent_key()?.seal(CANCELLATION_TYPE, cancellation.to_bytes())
+        Ok(cancellation.to_bytes())
     }
 
     /// Sends a cancellation to the first node that responds, which forwards it to the others.
@@ -100,22 +125,41 @@ impl Client {
     }
 }
 
+impl Target {
+    async fn send(&self) -> Result<RequestInfo, ClientError> {
+        let calls: Vec<_> = self.nodes.iter().map(|node| node.send_cancellation(&self.signed)).collect();
+        combine(join_all(calls).await)
+    }
+}
+
+async fn look_up(nodes: Vec<Client>, id: RequestId) -> Vec<Result<RequestInfo, ClientError>> {
+    let calls: Vec<_> = nodes.iter().map(|node| node.request(id)).collect();
+    join_all(calls).await
+}
+
+fn no_answer() -> ClientError {
+    ClientError::Deadline { endpoint: "the cluster".into() }
+}
+
 /// Combines the nodes' outcomes. The client may pay again after a success, so one node cannot claim it against another.
 fn combine(outcomes: Vec<Result<RequestInfo, ClientError>>) -> Result<RequestInfo, ClientError> {
     let mut confirmations = Vec::new();
     let mut doubts = Vec::new();
+    let mut refusal = None;
     let mut failure = None;
     for outcome in outcomes {
         match outcome {
             Ok(request) => confirmations.push(request),
             Err(error) if has_reason(&error, Reason::AlreadySigned) => return Err(error),
             Err(error) if has_reason(&error, Reason::InDoubt) => doubts.push(error),
+            Err(error) if !error.is_transient() => refusal = refusal.or(Some(error)),
             Err(error) => failure = failure.or(Some(error)),
         }
     }
 
-    let is_confirmed = confirmations.len() > doubts.len();
-    let error = doubts.into_iter().next().or(failure);
+    let outweighs_refusal = refusal.is_none() || confirmations.len() >= CONFIRMATIONS;
+    let is_confirmed = confirmations.len() > doubts.len() && outweighs_refusal;
+    let error = doubts.into_iter().next().or(refusal).or(failure);
     let cancelled = confirmations.into_iter().next().filter(|_| is_confirmed);
-    cancelled.ok_or_else(|| error.unwrap_or_else(|| ClientError::Deadline { endpoint: "the cluster".into() }))
+    cancelled.ok_or_else(|| error.unwrap_or_else(no_answer))
 }

@@ -160,3 +160,19 @@ async fn two_intents_under_one_id_are_both_listed_rejected_and_cancelled() {
     wait_refused(&cluster, rejected, Reason::Rejected).await;
     wait_refused(&cluster, cancelled, Reason::Cancelled).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn request_of_a_removed_client_can_be_rejected() {
+    let (cluster, first) = admins::start().await;
+    create_board(&cluster.at(0)).await;
+    let id = submit_pending(&cluster.client_at("payouts-2", 0), board_message("stolen")).await.request_id();
+    for i in 0..3 {
+        wait_for_verdicts(&cluster, i, id, 0).await;
+    }
+
+    activate(&cluster, &first, ("roster.toml", "id = \"payouts-2\"", "id = \"payouts-3\"")).await;
+    assert_eq!(reason(cluster.at(0).summary(id).await), Reason::UnknownClient);
+    assert_eq!(reject(&cluster, 0, id, "bob")["final"], true);
+    wait_refused(&cluster, id, Reason::Rejected).await;
+    verify_offline(&cluster, &first);
+}

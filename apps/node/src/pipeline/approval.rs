@@ -13,7 +13,10 @@ mod window;
 
 pub use asked::may_reject;
 pub use gossip::{broadcast_result, broadcast_result_except, deliver_result, gossip_pending, on_announcement};
-pub use view::{add_if_asked, list_ended, list_pending, view, view_for_approver, with_approvals, with_pending_state};
+pub use view::{
+    add_if_asked, list_ended, list_pending, view, view_for_approver, view_for_rejection, with_approvals,
+    with_pending_state,
+};
 pub use window::approval_expiry;
 
 use crate::clock::now;
@@ -378,12 +381,13 @@ async fn accept_approval(ctx: &Arc<Pipeline>, row: &PendingApprovalRow, envelope
         return Ok(false);
     }
     let accept = async {
-        let decoded = decode_row(ctx, row).await?;
-        let is_asked_rejection = match Approval::read_unverified(envelope) {
+        let (decoded, is_asked_rejection) = match Approval::read_unverified(envelope) {
             Ok(claimed) if claimed.verdict == Verdict::Reject => {
-                asked::was_asked(ctx, &decoded, &claimed.approver).await?
+                let decoded = asked::decode_for_rejection(ctx, row).await?;
+                let was_asked = asked::was_asked(ctx, &decoded, &claimed.approver).await?;
+                (decoded, was_asked)
             }
-            _ => false,
+            _ => (decode_row(ctx, row).await?, false),
         };
 
         let _lock = ctx.approvals.write_lock().await;

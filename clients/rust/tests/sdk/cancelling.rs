@@ -36,5 +36,6 @@ async fn one_node_can_neither_feign_nor_prevent_a_cancellation() {
     assert_eq!(cancel(&[None, Some(Reason::AlreadySigned)]).await, Some(Reason::AlreadySigned));
     assert_eq!(cancel(&[None, Some(Reason::InDoubt)]).await, Some(Reason::InDoubt));
     assert_eq!(cancel(&[Some(Reason::InDoubt), None, None]).await, None);
-    assert_eq!(cancel(&[Some(Reason::KeyNotFound), None]).await, None);
+    assert_eq!(cancel(&[Some(Reason::KeyNotFound), None, None]).await, None);
+    assert_eq!(cancel(&[Some(Reason::KeyNotFound), None]).await, Some(Reason::KeyNotFound));
 }

@@ -4,11 +4,12 @@
 use super::agree::{AgreedView, distinct_views};
 use super::approver::{self, ApproverStatus};
 use super::{Submission, build_approval, render, render_repeated};
-use crate::every_node::{Answer, ask};
+use crate::every_node::{Answer, ask_urgently};
 use crate::output::{CommandOutput, field};
 use anyhow::Context as _;
 use futures_util::future::join_all;
 use serde_json::json;
+use std::collections::BTreeSet;
 use tally_client::{Client, ClientError, Exit, KeyBacking, PendingInfo, RequestState};
 use tally_domain::approval::{APPROVAL_TYPE, Verdict};
 use tally_domain::dsse::SigningKey;
@@ -23,13 +24,15 @@ pub struct Rejection {
     targets: Vec<(AgreedView, ApproverStatus)>,
     /// The latest answer of each node.
     nodes: Vec<Answer<PendingInfo>>,
+    /// The name that each node gave in its first answer.
+    names: Vec<Option<NodeName>>,
 }
 
 impl Rejection {
     /// Fetches the request from every node. Fails unless one of them lets the owner of `key` reject it.
     pub async fn prepare(client: &Client, id: RequestId, key: &SigningKey) -> anyhow::Result<Self> {
         let key = &key.verifying_key();
-        let nodes = ask(client, |node| async move { node.summary_for_rejection(id, key).await }).await;
+        let nodes = ask_urgently(client, |node| async move { node.summary_for_rejection(id, key).await }).await;
 
         let mut targets = Vec::new();
         let mut refusal = None;
@@ -43,7 +46,8 @@ impl Rejection {
         if targets.is_empty() {
             return Err(refusal.map_or_else(|| clearest_error(nodes), Into::into));
         }
-        Ok(Self { targets, nodes })
+        let names = nodes.iter().map(|answer| answer.result.as_ref().ok().map(|shown| shown.node.clone())).collect();
+        Ok(Self { targets, nodes, names })
     }
 
     /// The lines that the approver confirms.
@@ -69,7 +73,7 @@ impl Rejection {
         };
         let mut is_final = !self.is_completed(latest_status.request_id).await;
         for (view, _) in &self.targets {
-            is_final &= self.is_stopped(client, &view.request).await;
+            is_final &= self.is_stopped(&view.request).await;
         }
         self.report(latest_status, is_final)
     }
@@ -82,21 +86,23 @@ impl Rejection {
     }
 
     /// Whether the nodes that lack the rejection are too few to carry out the request.
-    async fn is_stopped(&self, client: &Client, request: &PendingInfo) -> bool {
-        let stopped: Vec<_> = self.nodes.iter().filter_map(rejected_view).map(|shown| &shown.node).collect();
+    async fn is_stopped(&self, request: &PendingInfo) -> bool {
+        let mut stopped: Vec<_> = self.nodes.iter().filter_map(rejected_view).map(|shown| &shown.node).collect();
+        // A node must not speak for another by taking its name.
+        for (_, name) in self.nodes.iter().zip(&self.names).filter(|(answer, _)| rejected_view(answer).is_none()) {
+            stopped.retain(|node| Some(*node) != name.as_ref());
+        }
+
         let needed = request.signers as usize;
         if needed <= 1 {
             return stopped.contains(&&request.owner);
         }
-        if stopped.len() == self.nodes.len() && stopped.len() >= needed {
-            return true;
-        }
 
-        match share_holders(client, request).await {
-            Some(holders) => holders.iter().filter(|holder| !stopped.contains(holder)).count() < needed,
-            // A short profile says too little about the cluster.
-            None => self.nodes.len() >= needed && self.nodes.len() - stopped.len() < needed,
-        }
+        // The profile may lack some nodes, and one node may conceal some.
+        let answering = self.nodes.iter().filter(|answer| answer.result.is_ok());
+        let reports = join_all(answering.map(|answer| executing_nodes(&answer.node, request))).await;
+        let executing: BTreeSet<_> = reports.iter().flatten().flatten().collect();
+        executing.len() >= needed && executing.iter().filter(|node| !stopped.contains(node)).count() < needed
     }
 
     fn report(self, latest_status: PendingInfo, is_final: bool) -> anyhow::Result<CommandOutput> {
@@ -145,11 +151,15 @@ fn clearest_error(nodes: Vec<Answer<PendingInfo>>) -> anyhow::Error {
     error.map_or_else(|| anyhow::anyhow!("no node gave a valid answer; notify the nodes' operators"), Into::into)
 }
 
-/// The nodes that can sign, if the request is for a signature with a threshold key.
-async fn share_holders(client: &Client, request: &PendingInfo) -> Option<Vec<NodeName>> {
-    let is_signature = client.request(request.request_id).await.ok()?.action == Action::Sign.as_str();
-    match client.key(&request.key).await.ok()?.backing {
-        KeyBacking::Threshold { participants, .. } if is_signature => Some(participants),
+/// The nodes that could take part in a request: the key's holders for a signature, and otherwise all.
+async fn executing_nodes(node: &Client, request: &PendingInfo) -> Option<Vec<NodeName>> {
+    if node.request(request.request_id).await.ok()?.action != Action::Sign.as_str() {
+        let status = node.node().await.ok()?;
+        return Some(status.peers.into_iter().map(|peer| peer.node).chain([status.node]).collect());
+    }
+
+    match node.key(&request.key).await.ok()?.backing {
+        KeyBacking::Threshold { participants, .. } => Some(participants),
         _ => None,
     }
 }

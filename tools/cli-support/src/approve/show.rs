@@ -76,6 +76,7 @@ fn listing(listed: &[PendingInfo], unsigned: &UnsignedFacts, omitted: usize, now
     }
     if omitted > 0 {
         lines.push(format!("{omitted} rejected, denied or expired: see them with --all"));
+        lines.push("a denied request can still be signed if the policy changes, unless it is rejected".into());
     }
     let requests: Vec<_> = listed.iter().map(|p| merge(json!(p), json!({ "unsigned_facts": facts(p) }))).collect();
     CommandOutput::success(lines.join("\n"), json!({ "requests": requests, "left_out": omitted }))

@@ -55,6 +55,7 @@ impl ApprovalApi {
         check_same_tenant(&client, &tenant)?;
         let row = approval::find_pending(&self.0, &tenant, id).map_err(|r| status(&r))?;
         let request = match params.with_unsigned_facts {
+            _ if !params.rejecting_key.is_empty() => approval::view_for_rejection(&self.0, &row).await,
             true => approval::view_for_approver(&self.0, &row).await,
             false => approval::view(&self.0, &row).await,
         };
@@ -74,7 +75,7 @@ impl ApprovalApi {
         let work = |Call { envelope, .. }, _| async move {
             let row = approval::submit(&node, &tenant, envelope).await?;
             approved::lead_if_approved(&node.sign, &row).await;
-            Ok(v1::SubmitApprovalResponse { request: Some(approval::view(&node, &row).await?) })
+            Ok(v1::SubmitApprovalResponse { request: Some(approval::view_for_rejection(&node, &row).await?) })
         };
         serve(&self.0, request, span!("approval"), RunMode::ToCompletion, work).await
     }

@@ -3,16 +3,20 @@
 //! The store does not record who was asked. The node repeats its decision for each bundle and each hour since it
 //! received the request, so the answer survives a restart and holds for requests that an older release has stored.
 
-use super::{DecodedRequest, decode_row, stored_approvals};
+use super::{DecodedRequest, decode, decode_row, stored_approvals};
 use crate::clock::now;
-use crate::pipeline::request::offload_for_row;
+use crate::pipeline::request::{content, offload_for_row};
 use crate::pipeline::state::Pipeline;
 use crate::pipeline::state::approvals::AskedApprovers;
 use crate::telemetry::causes::tampered;
+use prost::Message as _;
 use std::sync::Arc;
+use tally_audit::event::IntentSender;
+use tally_domain::dsse::Envelope;
 use tally_domain::{ApproverName, Digest, Reason, Refusal, UnixMillis};
 use tally_policy::{Bundle, SignedBundle, Trust};
 use tally_ports::store::{BundleRow, PendingApprovalRow};
+use tally_signer::admit;
 use tally_signer::approval::ApprovalQuery;
 
 /// Rules see the time only as an hour and a weekday, so one decision stands for the rest of its hour.
@@ -28,12 +32,33 @@ pub async fn may_reject(
     approver: &ApproverName,
 ) -> Result<bool, Refusal> {
     let check = async {
-        let decoded = decode_row(ctx, row).await?;
+        let decoded = decode_for_rejection(ctx, row).await?;
         let operators = ctx.bundle().operators(&decoded.verified().intent().client);
         let is_operator = operators.iter().any(|(operator, _)| operator == approver);
         Ok(!is_operator && was_asked(ctx, &decoded, approver).await?)
     };
     offload_for_row(ctx, row, check).await
+}
+
+/// As [`decode_row`], even if the active bundle lacks the request's client or intent key, because a later one may list
+/// them again. The result must never lead to an approval or a signature.
+pub(super) async fn decode_for_rejection(
+    ctx: &Arc<Pipeline>,
+    row: &PendingApprovalRow,
+) -> Result<DecodedRequest, Refusal> {
+    let refusal = match decode_row(ctx, row).await {
+        Err(refusal) if row.bundle != ctx.bundle().digest() => refusal,
+        decoded => return decoded,
+    };
+
+    let envelope = Envelope::decode(row.intent.as_slice()).map_err(tampered("an intent"))?;
+    let verified = {
+        let _search = ctx.approvals.search_lock().await;
+        let deciding = crate::blocking::run(|| load(ctx, row.bundle)).map_err(|_| refusal)?;
+        admit::verify_intent(&deciding, envelope)?
+    };
+    let verified = content::with_content(ctx, verified, &IntentSender::Peer(row.leader.clone())).await?;
+    decode(ctx, verified, &row.leader).await
 }
 
 /// Whether the policy asks this approver about a pending request, or has done so since this node received it.

@@ -1,5 +1,6 @@
 //! Encodes pending requests for clients and approvers.
 
+use super::asked::decode_for_rejection;
 use super::{DecodedRequest, decode_row, stored_approvals};
 use crate::clock::now;
 use crate::pipeline::request::offload_for_row;
@@ -38,6 +39,16 @@ pub async fn view_for_approver(ctx: &Arc<Pipeline>, row: &PendingApprovalRow) ->
             decoded.policy_query().unsigned_facts(&ctx.bundle(), |edition| decoded.facts_under(edition));
         Ok(v1::PendingRequest { unsigned_facts, ..pending_to_proto(ctx, row, &decoded, &approvals) })
     };
+    offload_for_row(ctx, row, encode).await
+}
+
+/// As [`view`], even for the request of a revoked client.
+///
+/// # Errors
+/// As [`view`].
+pub async fn view_for_rejection(ctx: &Arc<Pipeline>, row: &PendingApprovalRow) -> Result<v1::PendingRequest, Refusal> {
+    let approvals = stored_approvals(ctx, &row.tenant, row.request)?;
+    let encode = async { Ok(pending_to_proto(ctx, row, &decode_for_rejection(ctx, row).await?, &approvals)) };
     offload_for_row(ctx, row, encode).await
 }
 

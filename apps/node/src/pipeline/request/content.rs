@@ -40,6 +40,18 @@ pub async fn verify_with_content(
     from: &IntentSender,
 ) -> Result<VerifiedIntent, Refusal> {
     let verified = admit::verify_intent(&ctx.bundle(), envelope)?;
+    with_content(ctx, verified, from).await
+}
+
+/// As [`verify_with_content`], for an intent that is verified already.
+///
+/// # Errors
+/// As [`verify_with_content`].
+pub async fn with_content(
+    ctx: &Arc<Pipeline>,
+    verified: VerifiedIntent,
+    from: &IntentSender,
+) -> Result<VerifiedIntent, Refusal> {
     let intent = verified.intent();
     if matches!(from, IntentSender::Client(caller) if *caller != intent.client) {
         return Err(Reason::UnknownClient.into());

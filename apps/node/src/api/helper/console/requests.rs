@@ -55,7 +55,10 @@ pub async fn for_approver(node: Arc<Node>, call: GetForApprover) -> Result<ForAp
     let bundle = node.bundle();
     let is_visible = |bucket: &NamedBucket| call.sees_shared_limits || !bundle.is_shared_limit(bucket.limit.as_str());
     let simulation = || simulate(&node.bundles, &intent, &bundle, DetailLevel::Rules, is_visible);
-    let pending = approval::view_for_approver(&node, &row).await?;
+    let pending = match approval::view_for_approver(&node, &row).await {
+        Ok(pending) => pending,
+        Err(_) => approval::view_for_rejection(&node, &row).await?,
+    };
     let is_asked = pending.approvers.iter().any(|approver| approver.person == call.user.as_str());
     Ok(ForApprover {
         pending: Proto(pending),
