@@ -104,22 +104,6 @@ fn is_temporary(reason: Reason) -> bool {
     )
 }
 
-/// Whether the reason's message advises another request, and nodes can give it for one that they once accepted.
-fn advises_another_request(reason: Reason) -> bool {
-    matches!(
-        reason,
-        Reason::PolicyDenied
-            | Reason::StatementMissing
-            | Reason::VelocityLimit
-            | Reason::TxOpaque
-            | Reason::TxUnsafe
-            | Reason::FeeTooHigh
-            | Reason::ChainMismatch
-            | Reason::ValidityTooLong
-            | Reason::KeyRetired
-    )
-}
-
 /// A denial or other error that a node returned with a reason code.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refused {
@@ -143,14 +127,7 @@ impl Refused {
             return "Every node of the profile has answered, and none has a request with that ID for this tenant. Check \
                     the ID and the tenant.";
         }
-
-        let message =
-            ExactReason::of(self.reason, &self.metadata).map_or(self.reason.sentence(), ExactReason::sentence);
-        if self.metadata.contains_key(Refusal::MAY_BE_SIGNED_KEY) && advises_another_request(self.reason) {
-            // The first sentence states the problem, and the others give advice.
-            return message.split_inclusive(". ").next().map_or(message, str::trim_end);
-        }
-        message
+        Refusal::sentence_of(self.reason, &self.metadata)
     }
 
     /// The reason code as text, even if [`Reason`] has no variant for it or this version does not know it.

@@ -84,7 +84,8 @@ pub fn reason_and_code<T: std::fmt::Debug>(outcome: Result<T, Status>) -> (Code,
     let info = status.get_details_error_info().unwrap_or_else(|| panic!("no ErrorInfo: {status:?}"));
     assert_eq!(info.domain, "tally");
     let reason = Reason::parse(&info.reason).unwrap_or_else(|| panic!("unknown reason: {info:?}"));
-    assert_eq!(status.message(), reason.sentence(), "the text of a reason is constant");
+    let sentence = tally_domain::Refusal::sentence_of(reason, &info.metadata.into_iter().collect());
+    assert_eq!(status.message(), sentence, "the text of a reason is constant");
     (status.code(), reason)
 }
 

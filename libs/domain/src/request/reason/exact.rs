@@ -159,8 +159,34 @@ impl Refusal {
 
     /// The message of the exact reason, or else that of the category. It is a constant, never a peer's text.
     pub fn sentence(&self) -> &'static str {
-        self.exact().map_or(self.reason.sentence(), ExactReason::sentence)
+        Self::sentence_of(self.reason, &self.metadata)
     }
+
+    /// As [`Refusal::sentence`]. It does not advise changing a request that may be signed, which could pay twice.
+    pub fn sentence_of(reason: Reason, metadata: &BTreeMap<String, String>) -> &'static str {
+        let message = ExactReason::of(reason, metadata).map_or(reason.sentence(), ExactReason::sentence);
+        if metadata.contains_key(Self::MAY_BE_SIGNED_KEY) && advises_another_request(reason) {
+            // The first sentence states the problem, and the others give advice.
+            return message.split_inclusive(". ").next().map_or(message, str::trim_end);
+        }
+        message
+    }
+}
+
+/// Whether the reason's message advises another request, and nodes can give it for one that they once accepted.
+fn advises_another_request(reason: Reason) -> bool {
+    matches!(
+        reason,
+        Reason::PolicyDenied
+            | Reason::StatementMissing
+            | Reason::VelocityLimit
+            | Reason::TxOpaque
+            | Reason::TxUnsafe
+            | Reason::FeeTooHigh
+            | Reason::ChainMismatch
+            | Reason::ValidityTooLong
+            | Reason::KeyRetired
+    )
 }
 
 #[cfg(test)]
