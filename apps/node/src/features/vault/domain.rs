@@ -102,7 +102,7 @@ async fn writes_for(
     change: DomainChange,
     loaded: &LoadedDomain,
 ) -> Result<Vec<Write>, Refusal> {
-    if matches!(change, DomainChange::Rotate(_) | DomainChange::Shred) {
+    if matches!(change, DomainChange::Rotate(_)) {
         hsm_backup::room::check_rotation(&ctx.hsm_backup, &loaded.name()?)?;
     }
 
