@@ -21,6 +21,15 @@ fn verified_first() -> Bundle {
     first.verify(Trust::Pinned(first.digest()), EVENING).unwrap_or_else(|e| panic!("{e}"))
 }
 
+/// A signed bundle that `pack` would refuse as a successor.
+fn handcrafted(files: &Files, previous: Option<Digest>) -> SignedBundle {
+    let mut signed = edited(&signed(files, None, &[]), |body| {
+        body.previous = previous.map(|d| d.0.to_vec()).unwrap_or_default();
+    });
+    [ERIN, FRANK].iter().for_each(|seed| signed.sign(&key(*seed)));
+    signed
+}
+
 fn refused_after(previous: &Bundle, next: &SignedBundle) -> BundleVerifyError {
     refused_at(next, Trust::SuccessorOf(previous), EVENING)
 }
@@ -119,13 +128,6 @@ fn a_bundle_is_valid_for_a_month_at_most() {
 fn s_2_4_forks_downgrades_and_broken_chains_are_refused() {
     let first = verified_first();
     let second = signed(&next(2), Some(&first), &[ERIN, FRANK]).verify(Trust::SuccessorOf(&first), EVENING).unwrap();
-    let handcrafted = |files: &Files, previous: Option<Digest>| {
-        let mut signed = edited(&signed(files, None, &[]), |body| {
-            body.previous = previous.map(|d| d.0.to_vec()).unwrap_or_default();
-        });
-        [ERIN, FRANK].iter().for_each(|seed| signed.sign(&key(*seed)));
-        signed
-    };
     // Two bundles of one version.
     let mut other = next(2);
     change(&mut other, "policy.cedar", "500000", "500001");

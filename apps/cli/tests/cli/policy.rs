@@ -447,7 +447,8 @@ fn use_only_passkeys(world: &TestEnv) {
     let encode = |bytes: &[u8]| base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(bytes);
 
     let roster = std::fs::read_to_string(world.path("d/policy/roster.toml")).unwrap();
-    let mut roster = roster.split("[[admin]]").next().unwrap().to_owned();
+    let other_tables: Vec<_> = roster.split("\n[[").filter(|table| !table.starts_with("admin]]")).collect();
+    let mut roster = other_tables.join("\n[[") + "\n";
     let mut groups = std::fs::read_to_string(world.path("d/policy/groups.toml")).unwrap_or_default();
     let mut console = "rp_id = \"tally.example\"\npages_needed = 2\n[pages]\n".to_owned();
     console.extend([1, 4, 5].map(|n| format!("node-{n} = \"https://node-{n}.tally.example\"\n")));
