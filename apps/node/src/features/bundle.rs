@@ -186,11 +186,9 @@ pub fn all(ctx: &BundleContext) -> Result<Vec<KnownBundle>, Refusal> {
 fn derive_state(ctx: &BundleContext, row: &BundleRow, vetoes: &[VetoRow], active: &Bundle) -> BundleState {
     // An activation is committed to the store just before the active bundle in memory is replaced.
     let is_being_activated = row.activated.is_some() && row.bundle.version > active.version();
-    // A stolen machine must not veto its own removal. A membership change is the only kind that is neither restrictive
-    // nor time-locked. The vote checks that it removes this particular machine.
-    let changes_nodes = !row.restrictive && row.vote_due_at == row.first_seen;
+    // A stolen machine must not veto its own removal. The vote checks that the bundle removes this particular machine.
     let is_effective =
-        |veto: &VetoRow| !changes_nodes || consents::check_gone(ctx, active.roster(), &veto.vetoed_by).is_err();
+        |veto: &VetoRow| !changes_nodes(row) || consents::check_gone(ctx, active.roster(), &veto.vetoed_by).is_err();
     if row.bundle.digest == active.digest() || is_being_activated {
         BundleState::Active
     } else if row.activated.is_some() || row.previous.is_none() {
@@ -204,6 +202,11 @@ fn derive_state(ctx: &BundleContext, row: &BundleRow, vetoes: &[VetoRow], active
     } else {
         BundleState::Ready
     }
+}
+
+/// A membership change is the only kind that is neither restrictive nor time-locked.
+fn changes_nodes(row: &BundleRow) -> bool {
+    !row.restrictive && row.vote_due_at == row.first_seen
 }
 
 /// Whether a bundle's time lock or schedule is running. One that had neither gets none if the clock is set back.

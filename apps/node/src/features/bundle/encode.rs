@@ -9,7 +9,9 @@ use tally_proto::v1;
 /// Encodes a bundle's state for clients, with its votes, its vetoes and, while it can still become active, its changes.
 pub fn proposal_to_proto(ctx: &BundleContext, known: &KnownBundle) -> v1::Proposal {
     let row = &known.row;
-    let changes = if known.state.is_open() { changes_from_active(ctx, known) } else { Vec::new() };
+    // Expired proposals stay open, and loading them all would outlast the call.
+    let is_pending = known.has_vote || bundle::renewal::is_pending(ctx, known).unwrap_or(true);
+    let changes = if is_pending { changes_from_active(ctx, known) } else { Vec::new() };
     v1::Proposal {
         version: row.bundle.version,
         digest: row.bundle.digest.0.to_vec(),

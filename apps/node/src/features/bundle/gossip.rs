@@ -14,6 +14,7 @@ use crate::telemetry::causes::tampered;
 use crate::timings::timings;
 use futures_util::future::join_all;
 use prost::Message as _;
+use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::activation::{BundleCertificate, BundleName, ReadyProof};
@@ -259,25 +260,50 @@ fn start_gossip(ctx: &Arc<BundleContext>) -> Result<(), Refusal> {
     let active = ctx.bundle();
     let kind = Position::load(ctx, &active)?.voter.kind;
     revote::note_revote(ctx, &active, kind);
+
     let mut due = Vec::new();
+    let mut failed = Vec::new();
     // A veto matters only until another bundle becomes active. A machine that joined later could not verify it.
     for known in bundle::all(ctx)?.into_iter().filter(|known| known.row.previous == Some(active.digest())) {
-        if known.has_vote || known.state == BundleState::Ready && renewal::is_pending(ctx, &known)? {
+        let is_pending = renewal::is_pending(ctx, &known)?;
+        if known.has_vote || known.state == BundleState::Ready && is_pending {
             due.push(known.row.bundle);
+        } else if is_pending {
+            tokio::spawn(announce_pending(ctx.clone(), known, Query::poll(kind)));
         } else {
-            tokio::spawn(announce_if_new(ctx.clone(), known, Query::poll(kind)));
+            failed.push(known);
         }
+    }
+
+    // A peer is most likely to lack the latest veto.
+    failed.sort_by_key(|known| Reverse(known.row.first_seen));
+    let failed: Arc<[KnownBundle]> = failed.into();
+    for peer in ctx.peers.by_reachability() {
+        tokio::spawn(announce_in_turn(ctx.clone(), failed.clone(), peer, Query::poll(kind)));
     }
     tokio::spawn(collect_in_turn(ctx.clone(), due));
     Ok(())
 }
 
-async fn announce_if_new(ctx: Arc<BundleContext>, known: KnownBundle, query: Query) {
+async fn announce_pending(ctx: Arc<BundleContext>, known: KnownBundle, query: Query) {
     for peer in ctx.peers.by_reachability() {
-        if ctx.peers.status(&peer).reachable && !ctx.proposals.has_acknowledged(known.announced_state(), &peer) {
-            // A failure has been logged; the next call tries again.
-            let _ = announce_to(&ctx, &known, &peer, &query).await;
-        }
+        announce_if_new(&ctx, &known, &peer, &query).await;
+    }
+}
+
+/// Announces vetoed and expired bundles one at a time. They accumulate, and a restart repeats them all. Sent together,
+/// they would time out and be sent again for ever, and leave the peer no time to vote.
+async fn announce_in_turn(ctx: Arc<BundleContext>, failed: Arc<[KnownBundle]>, peer: NodeName, query: Query) {
+    let Some(_turn) = ctx.proposals.try_announce_lock(&peer) else { return };
+    for known in failed.iter() {
+        announce_if_new(&ctx, known, &peer, &query).await;
+    }
+}
+
+async fn announce_if_new(ctx: &Arc<BundleContext>, known: &KnownBundle, peer: &NodeName, query: &Query) {
+    if ctx.peers.status(peer).reachable && !ctx.proposals.has_acknowledged(known.announced_state(), peer) {
+        // A failure has been logged; the next round tries again.
+        let _ = announce_to(ctx, known, peer, query).await;
     }
 }
 

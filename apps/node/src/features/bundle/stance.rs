@@ -147,7 +147,7 @@ impl Candidate {
     }
 }
 
-fn vetoed(known: &KnownBundle) -> Refusal {
+pub fn vetoed(known: &KnownBundle) -> Refusal {
     let signers: Vec<_> = known.vetoes.iter().map(|veto| veto.vetoed_by.as_str()).collect();
     Refusal::new(Reason::BundleVetoed).with("vetoed_by", signers.join(","))
 }

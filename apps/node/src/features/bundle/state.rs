@@ -1,7 +1,7 @@
 //! Caches proposed policy bundles, and tracks which peers have acknowledged them.
 
 use parking_lot::Mutex;
-use std::collections::{BTreeSet, HashSet, VecDeque};
+use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use tally_domain::{Digest, NodeName};
 use tally_policy::Bundle;
@@ -28,6 +28,8 @@ pub struct Proposals {
     catch_up_lock: tokio::sync::Mutex<()>,
     /// Held while votes are collected in the background.
     collect_lock: tokio::sync::Mutex<()>,
+    /// Held while failed proposals are announced to that peer.
+    announce_locks: Mutex<HashMap<NodeName, Arc<tokio::sync::Mutex<()>>>>,
 }
 
 struct Successor {
@@ -81,6 +83,11 @@ impl Proposals {
     /// Takes the lock for collecting votes in the background, unless another task is doing that.
     pub fn try_collect_lock(&self) -> Option<tokio::sync::MutexGuard<'_, ()>> {
         self.collect_lock.try_lock().ok()
+    }
+
+    /// Takes the lock for announcing failed proposals to a peer, unless another task is doing that.
+    pub fn try_announce_lock(&self, peer: &NodeName) -> Option<tokio::sync::OwnedMutexGuard<()>> {
+        self.announce_locks.lock().entry(peer.clone()).or_default().clone().try_lock_owned().ok()
     }
 
     /// Records a fork. Returns whether it is new since startup.

@@ -4,8 +4,8 @@
 use crate::clock::now;
 use crate::features::bundle::position::Position;
 use crate::features::bundle::query::{Answer, Query, Step};
-use crate::features::bundle::stance::Candidate;
-use crate::features::bundle::{self, BundleContext, revote};
+use crate::features::bundle::stance::{self, Candidate};
+use crate::features::bundle::{self, BundleContext, BundleState, revote};
 use crate::state::disk::commit;
 use crate::telemetry::causes::tampered;
 use prost::Message as _;
@@ -64,6 +64,12 @@ async fn decide(
     if let (Step::VoteWithoutRound, Some(voted), Some(_)) = (query.step, &known.row.vote, &known.row.activated) {
         return Ok(SignedMessage::decode(voted.as_slice()).map(Some).map_err(tampered("a bundle's vote"))?);
     }
+    // The rules below would say the same, but loading the bundle is slow, and peers announce every vetoed one.
+    let is_plain_poll = query.step == Step::Poll && query.proof.is_empty();
+    if is_plain_poll && known.state == BundleState::Vetoed && !known.has_vote && !bundle::changes_nodes(&known.row) {
+        return Err(stance::vetoed(&known));
+    }
+
     let candidate = Candidate::load(ctx, known).await?;
     let voter = position.voter;
     let vote = statement(ctx, &candidate, query);
