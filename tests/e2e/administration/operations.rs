@@ -133,7 +133,8 @@ pub fn successor(active: &TestBundle, version: u64, change: Change, ledger: &Led
     let mut validity = admins::validity(29 * DAY_MS);
     let mut add_rule = |effect: &str| {
         let id = format!("unused-{}", ledger.unique_number());
-        let scope = format!(r#"principal in Group::"payouts", action == Action::"sign_raw", resource == Key::"{id}""#);
+        // A client could not veto a `forbid` that names its group.
+        let scope = format!(r#"principal, action == Action::"sign_raw", resource == Key::"{id}""#);
         files.get_mut("policy.cedar").unwrap().extend(format!("@id(\"{id}\") {effect} ({scope});\n").bytes());
     };
     match change {
