@@ -175,14 +175,9 @@ fn admins_sign_one_after_the_other_and_the_next_bundle_follows() {
     );
     assert!(world.tally(&["policy", "show", "2.bundle"]).stdout.contains("not checked"));
     the_native_engine_cannot_be_left(&world);
-    replace(&world, "p/bundle.toml", "version = 2", "version = 40");
+    replace(&world, "p/bundle.toml", "version = 2", "version = 1000003");
     let gap = sign(&["--previous", "2.bundle", "--dry-run"]);
-    assert!(
-        gap.code == 1
-            && gap.stderr.contains("version 40 does not follow the active bundle: the next version must be 2 + 1"),
-        "{}",
-        gap.stderr
-    );
+    assert!(gap.code == 1 && gap.stderr.contains("above version 2, or 1000000 with `edition = 5`"), "{}", gap.stderr);
     let long = sign(&["--days", "31", "--dry-run"]);
     assert!(
         long.code == 1
