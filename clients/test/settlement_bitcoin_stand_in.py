@@ -31,6 +31,7 @@ class StandIn(RpcProxy):
         super().__init__("")
         self._script, self._time = script.hex(), int(time.time())
         self.blocks: list[dict[str, Any]] = [{"hash": GENESIS}]
+        self.first_kept = 0
 
     def mine(self, tx: Tx | None = None, script: bytes = b"") -> str:
         """Returns the ID of the block's transaction, which is a coinbase by default. It may spend another `script`."""
@@ -48,10 +49,14 @@ class StandIn(RpcProxy):
         if method == "getblockhash":
             return self.blocks[params[0]]["hash"]
         if method in ("getblock", "getblockheader"):
-            return next(block for block in self.blocks if block["hash"] == params[0])
+            block = next(block for block in self.blocks if block["hash"] == params[0])
+            if method == "getblock" and block["height"] < self.first_kept:
+                raise RpcError(-1, "Block not available (pruned data)")
+            return block
+        pruning = {"pruneheight": self.first_kept} if self.first_kept else {}
         unspent = [{"scriptPubKey": self._script, "amount": 2 * COIN / 10**8}]
         return {
-            "getblockchaininfo": {"blocks": height, "bestblockhash": best},
+            "getblockchaininfo": {"blocks": height, "bestblockhash": best} | pruning,
             "getbestblockhash": best,
             "gettxout": {},
             "scantxoutset": {"success": True, "height": height, "bestblock": best, "unspents": unspent},

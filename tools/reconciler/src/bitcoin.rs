@@ -2,15 +2,18 @@
 //!
 //! Every block is read from every endpoint, and each endpoint has its own position. One endpoint therefore cannot hide
 //! a spend that another shows. A block is *agreed* once all endpoints have shown the same transactions and previous
-//! outputs for it and for all earlier blocks. Only agreed blocks count as confirmations.
+//! outputs for it and for all earlier blocks. Only agreed blocks confirm payments. A deposit does not wait for the
+//! earlier blocks: see `agree` and `rescan`.
 //!
 //! `watch` maintains the watched scripts, `scan` reads blocks through `node`, `sightings` cross-checks signatures that
 //! are in no log, `settle` decides the requests, `deposits` reports deposits, and `balances` keeps the amounts.
 //! `tables` has the schema.
 
+mod agree;
 mod balances;
 mod deposits;
 mod node;
+mod rescan;
 mod scan;
 mod settle;
 mod sightings;
@@ -20,10 +23,11 @@ mod watch;
 use crate::chain::{AddressBalance, Chain, Coverage, KeyCoverage, Pass, Scanned};
 use crate::config::{ChainConfig, KeyOnChain};
 use crate::model::Doubt;
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use node::Node;
 use rusqlite::Connection;
 use std::time::Duration;
+use tally_cli_support::output::UsageError;
 use tally_domain::balances::Balance;
 use tally_domain::{ExactNetwork, KeyName};
 
@@ -52,6 +56,9 @@ pub(crate) struct BitcoinChain {
 
 impl BitcoinChain {
     pub(crate) fn new(db: &Connection, config: ChainConfig) -> anyhow::Result<Self> {
+        let refusal = "on Bitcoin, all endpoints must agree; remove `quorum` from this [[chain]]";
+        ensure!(!config.quorum.is_met(config.endpoints.len().saturating_sub(1)), UsageError(refusal.into()));
+
         db.execute_batch(tables::SCHEMA)?;
         settle::reopen_duplicates(db)?;
         Ok(Self {
@@ -83,19 +90,26 @@ impl BitcoinChain {
         agreed.saturating_sub(self.confirmations - 1)
     }
 
+    fn highest_head(&self) -> Option<i64> {
+        self.nodes.iter().filter_map(|node| node.head.as_ref().map(|head| head.height)).max()
+    }
+
+    fn lag(&self, node: &Node) -> Option<i64> {
+        Some(self.highest_head()? - node.head.as_ref()?.height)
+    }
+
     fn doubts(&self, pass: &Pass<'_>) -> anyhow::Result<Vec<Doubt>> {
         let doubt = |about: &str, detail| Doubt { subject: format!("{} {about}", self.id()), detail };
         let mut doubts = Vec::new();
-        let highest = self.nodes.iter().filter_map(|node| node.head.as_ref().map(|head| head.height)).max();
         for node in &self.nodes {
-            let lag = node.head.as_ref().zip(highest).map_or(0, |(head, highest)| highest - head.height);
+            let lag = self.lag(node).unwrap_or(0);
             let lagging = (lag > LAG_MAX_BLOCKS).then(|| {
                 format!("endpoint `{}` is {lag} blocks behind another; check that its node has peers", node.name())
             });
-            doubts.extend(node.fault.clone().or(lagging).map(|detail| doubt(node.name(), detail)));
+            let fault = node.fault.clone().or(lagging).or_else(|| node.rescan_fault.clone());
+            doubts.extend(fault.map(|detail| doubt(node.name(), detail)));
         }
-        let disputed = self.agreed(pass.db)? + 1;
-        if self.versions(pass.db, disputed)?.distinct > 1 {
+        if let Some(disputed) = self.first_disputed(pass.db)? {
             let detail = format!(
                 "the endpoints show different transactions in block {disputed}. If this lasts beyond the next block, \
                  compare it with a third source and replace the endpoint that is wrong"
@@ -105,7 +119,7 @@ impl BitcoinChain {
         for key in &self.keys {
             let detail = if watch::wallet(pass, &key.name).is_none() {
                 format!("the logs have no ECDSA or Taproot key `{}`; correct or remove its [[key]] entry", key.name)
-            } else if highest.is_some_and(|highest| highest < start(key)) {
+            } else if self.highest_head().is_some_and(|highest| highest < start(key)) {
                 format!("block {} does not exist yet; correct the starting block of `{}`", key.starting_block, key.name)
             } else {
                 continue;
@@ -148,9 +162,9 @@ impl Chain for BitcoinChain {
             self.scan_blocks(pass)?;
             self.check_signatures(pass.db)?;
         }
-        let blocks_left = self.blocks_left(pass.db)?;
-        self.is_caught_up = is_watching && blocks_left == 0;
-        Ok(if self.is_caught_up { Scanned::All } else { Scanned::Part { blocks_left } })
+        let scanned = self.progress(pass.db, is_watching)?;
+        self.is_caught_up = scanned == Scanned::All;
+        Ok(scanned)
     }
 
     // No finding of this chain rests on a missing log entry; the judge of sightings decides those.
@@ -185,7 +199,8 @@ impl Chain for BitcoinChain {
         let endpoints = self.nodes.iter().filter(|node| node.head.is_some()).map(|node| node.name().into()).collect();
         let final_block = last_final.map(i64::cast_unsigned);
         let doubts = self.doubts(pass)?;
-        let waiting_deposits = self.waiting_deposits(db, agreed)?;
-        Ok(Coverage { keys, last_block, final_block, endpoints, doubts, waiting_deposits, ..Coverage::default() })
+        let waiting_deposits = self.waiting_deposits(db)?;
+        let lags = self.nodes.iter().map(|node| (node.name().into(), self.lag(node).map(i64::cast_unsigned))).collect();
+        Ok(Coverage { keys, last_block, final_block, endpoints, doubts, lags, waiting_deposits, ..Coverage::default() })
     }
 }

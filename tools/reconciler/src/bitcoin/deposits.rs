@@ -1,17 +1,26 @@
-//! Finds the outputs that pay customers' addresses, and reports those in agreed blocks as deposits.
+//! Finds the outputs that pay customers' addresses, and reports those that all endpoints show as deposits.
 
 use super::scan::{Owner, Source};
-use super::{BitcoinChain, watch};
+use super::{BitcoinChain, LAG_MAX_BLOCKS, watch};
 use crate::chain::{Chain as _, Pass};
-use crate::deposits::{self, Cause, Deposit};
+use crate::deposits::{self, Cause, Deposit, Wait};
 use crate::state::select;
-use rusqlite::{Connection, Row, params};
+use rusqlite::{Connection, params};
+use std::collections::BTreeMap;
 use tally_domain::facts::Amount;
 use tally_domain::{DerivationPath, KeyName};
 use tally_settlement::bitcoin::{Input, KeyUse, Transaction, address, scripts};
 
 /// Consensus lets a miner's reward be spent only with this many confirmations.
 const COINBASE_CONFIRMATIONS: i64 = 100;
+
+struct Output {
+    deposit: Deposit,
+    /// Whether we have paid it. `None` while its block waits to be scanned, for a script or at an endpoint.
+    is_own: Option<bool>,
+    /// The block that makes it final.
+    final_at: i64,
+}
 
 impl BitcoinChain {
     fn takes_deposits(&self, name: &KeyName, path: &DerivationPath, block: u64) -> bool {
@@ -64,26 +73,56 @@ impl BitcoinChain {
     }
 
     /// Removes the deposits, even final ones, in whose place the endpoints have newly agreed on another block.
-    pub(super) fn remove_replaced(&self, db: &Connection, from: i64, agreed: i64) -> anyhow::Result<()> {
+    pub(super) fn remove_replaced(&self, db: &Connection, from: i64, tip: i64) -> anyhow::Result<()> {
         for deposit in deposits::since(db, self.id(), from.try_into()?)? {
-            if deposit.block.cast_signed() <= agreed && !self.is_shown(db, &deposit)? {
+            if deposit.block.cast_signed() <= tip && self.is_gone(db, &deposit)? {
                 deposits::remove(db, &deposit)?;
             }
         }
         Ok(())
     }
 
-    /// Whether any endpoint still has the deposit's block.
-    fn is_shown(&self, db: &Connection, deposit: &Deposit) -> anyhow::Result<bool> {
-        let mut query = db.prepare_cached("SELECT 1 FROM bitcoin_blocks WHERE net = ? AND height = ? AND hash = ?")?;
-        Ok(query.exists(params![self.net(), deposit.block.cast_signed(), deposit.block_hash])?)
+    /// Whether the deposit's block has left every endpoint's chain. A block that none has been asked for has not.
+    fn is_gone(&self, db: &Connection, deposit: &Deposit) -> anyhow::Result<bool> {
+        let height = deposit.block.cast_signed();
+        let query = "SELECT hash FROM bitcoin_blocks WHERE net = ? AND height = ?";
+        let shown: Vec<String> = select(db, query, params![self.net(), height], |row| Ok(row.get(0)?))?;
+        let is_known = !shown.is_empty() || self.highest_head().is_some_and(|head| head < height);
+        Ok(is_known && !shown.contains(&deposit.block_hash))
     }
 
-    /// The number of final outputs that have not been reported.
-    pub(super) fn waiting_deposits(&self, db: &Connection, agreed: i64) -> anyhow::Result<u64> {
-        let query = "SELECT count(DISTINCT id) FROM bitcoin_outputs WHERE net = ? AND mature <= ? AND height <= ?";
-        let count: u32 = db.query_row(query, params![self.net(), agreed, self.last_final(agreed)], |row| row.get(0))?;
-        Ok(count.into())
+    /// The numbers of undecided outputs that are final, or would be if every endpoint kept up.
+    pub(super) fn waiting_deposits(&self, db: &Connection) -> anyhow::Result<BTreeMap<Wait, u64>> {
+        let mut is_deriving = false;
+        for key in &self.keys {
+            is_deriving |= self.address_counts(db, key)?.is_none();
+        }
+
+        let tip = self.tip(db)?;
+        let due = self.highest_head().map_or(tip, |head| tip.max(head - LAG_MAX_BLOCKS));
+        let mut counts = BTreeMap::<_, u64>::new();
+        for Output { deposit, is_own, final_at } in self.outputs(db, due)? {
+            let wait = match is_own {
+                _ if final_at > due || deposits::is_decided(db, &deposit)? => continue,
+                _ if is_deriving => Wait::Addresses,
+                _ if final_at > tip => Wait::Endpoints,
+                None => Wait::Rescan,
+                Some(_) => Wait::Logs,
+            };
+            *counts.entry(wait).or_default() += 1;
+        }
+        Ok(counts)
+    }
+
+    /// The stored outputs up to a block. If all endpoints have shown a block alike, the row of any of them will do.
+    fn outputs(&self, db: &Connection, last: i64) -> anyhow::Result<Vec<Output>> {
+        let query = "SELECT data, max(is_own) AS is_own, max(mature, height + ?3) AS final_at FROM bitcoin_outputs
+                     WHERE net = ?1 AND height <= ?2 GROUP BY height, id ORDER BY height, id";
+        select(db, query, params![self.net(), last, self.confirmations - 1], |row| {
+            let deposit = deposits::read(row)?;
+            let is_own = if self.is_shown_alike(db, deposit.block.cast_signed())? { row.get("is_own")? } else { None };
+            Ok(Output { deposit, is_own, final_at: row.get("final_at")? })
+        })
     }
 
     pub(super) fn report_deposits(
@@ -98,7 +137,7 @@ impl BitcoinChain {
             || (self.keys.iter().all(|key| has_all_logs(&key.name)) && self.update_watched(pass)?);
         let transaction = db.unchecked_transaction()?;
         for deposit in deposits::pending(db, self.id())? {
-            if !self.is_shown(db, &deposit)? || !self.counts_in(&deposit, deposit.block)? {
+            if self.is_gone(db, &deposit)? || !self.counts_in(&deposit, deposit.block)? {
                 deposits::remove(db, &deposit)?;
             }
         }
@@ -109,18 +148,14 @@ impl BitcoinChain {
     }
 
     /// The configuration or the bundle may have changed since an output was stored.
-    fn counts_in(&self, deposit: &Deposit, block: u64) -> anyhow::Result<bool> {
+    pub(super) fn counts_in(&self, deposit: &Deposit, block: u64) -> anyhow::Result<bool> {
         Ok(self.takes_deposits(&deposit.key, &DerivationPath::parse(&deposit.path)?, block))
     }
 
     fn report_outputs(&self, db: &Connection) -> anyhow::Result<()> {
-        let agreed = self.agreed(db)?;
-        let bounds = params![self.net(), agreed, self.last_final(agreed)];
-        // All endpoints have shown the same content for an agreed block, so the row of any of them will do.
-        let query = "SELECT data, max(is_own), mature <= ?2 AND height <= ?3 FROM bitcoin_outputs
-                     WHERE net = ?1 AND height <= ?2 GROUP BY height, id ORDER BY height, id";
-        let read = |row: &Row<'_>| Ok((deposits::read(row)?, row.get::<_, Option<bool>>(1)?, row.get::<_, bool>(2)?));
-        for (deposit, is_own, is_final) in select(db, query, bounds, read)? {
+        let tip = self.tip(db)?;
+        for Output { deposit, is_own, final_at } in self.outputs(db, tip)? {
+            let is_final = final_at <= tip;
             match (is_own, is_final) {
                 _ if !self.counts_in(&deposit, deposit.block)? => {
                     if is_final && self.counts_in(&deposit, u64::MAX)? {

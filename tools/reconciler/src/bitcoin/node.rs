@@ -20,6 +20,8 @@ pub(super) struct Node {
     pub(super) head: Option<Head>,
     /// The reason that the endpoint makes the result unknown. With a stale head, its blocks are still read.
     pub(super) fault: Option<String>,
+    /// Why it has not shown the earlier blocks. Its new blocks still count.
+    pub(super) rescan_fault: Option<String>,
 }
 
 pub(super) struct Head {
@@ -27,6 +29,8 @@ pub(super) struct Head {
     pub(super) hash: String,
     pub(super) read_at: UnixMillis,
     pub(super) is_stale: bool,
+    /// The node has pruned the blocks below this one.
+    pub(super) first_kept: i64,
 }
 
 /// A block, with the output that each of its inputs spends.
@@ -85,6 +89,7 @@ struct ChainInfo {
     bestblockhash: Hash,
     #[serde(default)]
     initialblockdownload: bool,
+    pruneheight: Option<u32>,
 }
 
 #[derive(Deserialize)]
@@ -132,7 +137,7 @@ struct RawScript {
 impl Node {
     pub(super) fn new(rpc: Endpoint) -> Self {
         let fault = Some(format!("endpoint `{}` has not been asked yet", rpc.name()));
-        Self { rpc, head: None, fault }
+        Self { rpc, head: None, fault, rescan_fault: None }
     }
 
     pub(super) fn name(&self) -> &str {
@@ -146,6 +151,7 @@ impl Node {
     }
 
     pub(super) fn read_head(&mut self, network: ExactNetwork, max_age: Duration) {
+        self.rescan_fault = None;
         if let Err(error) = self.try_read_head(network, max_age) {
             self.fail(&error);
         }
@@ -174,7 +180,7 @@ impl Node {
                  `max_head_age`; check that its node has peers"
             )
         });
-        self.head = Some(Head { height, hash, read_at, is_stale });
+        self.head = Some(Head { height, hash, read_at, is_stale, first_kept: info.pruneheight.map_or(0, i64::from) });
         Ok(())
     }
 
@@ -195,7 +201,8 @@ impl Node {
         let hash = self.block_hash(height)?;
         let block: RawBlock = self.rpc.call("getblock", json!([hash, 3])).map_err(|error| match error.kind {
             Kind::Pruned => anyhow!(
-                "endpoint `{name}` has pruned block {height}; use a node that has it, or choose a later starting block"
+                "endpoint `{name}` has pruned block {height}; use a node that has it, or choose a later starting \
+                 block and look for unreported deposits before it by hand"
             ),
             _ => error.into(),
         })?;

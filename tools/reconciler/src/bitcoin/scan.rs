@@ -3,7 +3,7 @@
 use super::node::{Block, Head, Node};
 use super::settle::Progress;
 use super::{BitcoinChain, STEP_TIME};
-use crate::chain::Pass;
+use crate::chain::{Pass, Scanned};
 use crate::logs;
 use crate::state::select;
 use anyhow::ensure;
@@ -26,57 +26,55 @@ pub(super) struct Owner {
 }
 
 impl BitcoinChain {
-    /// Scans towards each endpoint's head for a bounded time. An endpoint that fails does not stop the others.
+    /// Scans for a bounded time, new blocks first, because they may show a theft. A failing endpoint stops no other.
     pub(super) fn scan_blocks(&mut self, pass: &Pass<'_>) -> anyhow::Result<()> {
-        let db = pass.db;
-        let scan = |(rank, node): (usize, &Node)| {
-            node.head.as_ref().map_or(Ok(()), |head| self.scan_endpoint(pass, node, head, rank == 0))
-        };
-        let results: Vec<_> = self.nodes.iter().enumerate().map(scan).collect();
+        let follow = |node: &Node| node.head.as_ref().map_or(Ok(()), |head| self.follow(pass, node, head));
+        let results: Vec<_> = self.nodes.iter().map(follow).collect();
         for (node, result) in self.nodes.iter_mut().zip(results) {
             result.unwrap_or_else(|error| node.fail(&error));
         }
-        let before = self.agreed(db)?;
-        let endpoints = i64::try_from(self.nodes.len())?;
-        let mut agreed = before;
-        while self.versions(db, agreed + 1).map(|block| block.endpoints == endpoints && block.distinct == 1)? {
-            agreed += 1;
+
+        let rescan = |node: &Node| self.rescan(pass, node, node.head.as_ref()?).err();
+        let errors: Vec<_> = self.nodes.iter().map(rescan).collect();
+        for (node, error) in self.nodes.iter_mut().zip(errors) {
+            node.rescan_fault = error.map(|error| format!("the scan of earlier blocks has stopped: {error:#}"));
         }
-        if agreed == before {
-            return Ok(());
-        }
-        let transaction = db.unchecked_transaction()?;
-        self.remove_replaced(db, before + 1, agreed)?;
-        self.set_agreed(db, agreed)?;
-        Ok(transaction.commit()?)
+        self.update_agreement(pass.db)
     }
 
-    /// The most blocks that remain to be read from an endpoint that answers.
-    pub(super) fn blocks_left(&self, db: &Connection) -> anyhow::Result<u64> {
-        let mut most = 0;
+    /// What remains to be read. Blocks that an endpoint has failed to show are a doubt instead, so that a run ends.
+    pub(super) fn progress(&self, db: &Connection, is_watching: bool) -> anyhow::Result<Scanned> {
+        let mut most = 0_i64;
+        let mut is_at_heads = is_watching;
         for node in &self.nodes {
-            if let Some(head) = &node.head {
-                most = most.max(head.height + 1 - self.next(db, node)?);
-            }
+            let Some(head) = &node.head else { continue };
+            let next_new = self.next_new(db, node, head)?;
+            let next = if node.rescan_fault.is_some() { next_new } else { self.next(db, node)? };
+            most = most.max(head.height + 1 - next);
+            is_at_heads &= next_new > head.height;
         }
-        Ok(most.cast_unsigned())
+        Ok(match most.cast_unsigned() {
+            blocks_left if !is_at_heads => Scanned::Part { blocks_left },
+            0 => Scanned::All,
+            blocks_left => Scanned::Heads { blocks_left },
+        })
     }
 
-    fn scan_endpoint(&self, pass: &Pass<'_>, node: &Node, head: &Head, is_first: bool) -> anyhow::Result<()> {
-        let db = pass.db;
-        self.rewind(db, node, head)?;
-        let next = self.next(db, node)?;
-        // While old blocks are read again, the new ones come first, because they may show a theft.
-        if let Some((top, _)) = self.top(db, node, i64::MAX)?.filter(|(top, _)| *top >= next) {
-            self.scan_from(pass, node, head, top + 1, is_first)?;
-        }
-        self.scan_from(pass, node, head, next, is_first)
+    fn follow(&self, pass: &Pass<'_>, node: &Node, head: &Head) -> anyhow::Result<()> {
+        self.rewind(pass.db, node, head)?;
+        self.scan_heights(pass, node, head, self.next_new(pass.db, node, head)?..=head.height)
     }
 
-    fn scan_from(&self, pass: &Pass<'_>, node: &Node, head: &Head, from: i64, is_first: bool) -> anyhow::Result<()> {
+    pub(super) fn scan_heights(
+        &self,
+        pass: &Pass<'_>,
+        node: &Node,
+        head: &Head,
+        heights: impl Iterator<Item = i64>,
+    ) -> anyhow::Result<()> {
         let db = pass.db;
         let deadline = Instant::now() + STEP_TIME;
-        for height in from..=head.height {
+        for height in heights {
             let block = node.block(height)?;
             let fits = self.top(db, node, height)?.is_none_or(|(stored, hash)| match height - stored {
                 0 => hash == block.hash,
@@ -86,7 +84,7 @@ impl BitcoinChain {
             ensure!(fits, "endpoint `{}` changed its chain while block {height} was read; run again", node.name());
             let inputs = self.verify_inputs(db, &block)?;
             let transaction = db.unchecked_transaction()?;
-            self.store_block(pass, &Source { node, block: &block }, inputs, head, is_first)?;
+            self.store_block(pass, &Source { node, block: &block }, inputs, head)?;
             transaction.commit()?;
             if Instant::now() > deadline {
                 break;
@@ -142,6 +140,7 @@ impl BitcoinChain {
         ] {
             db.execute(statement, params![self.net(), endpoint, from])?;
         }
+        self.set_tip(db, self.tip(db)?.min(from - 1))?;
         self.set_agreed(db, self.agreed(db)?.min(from - 1))
     }
 
@@ -152,7 +151,6 @@ impl BitcoinChain {
         source: &Source<'_>,
         inputs: Vec<Vec<Input<'_, Owner>>>,
         head: &Head,
-        is_first: bool,
     ) -> anyhow::Result<()> {
         let db = pass.db;
         let net = self.net();
@@ -171,7 +169,7 @@ impl BitcoinChain {
         let values = params![net, block.height, endpoint, block.hash, content, time_ms, seen_ms];
         let is_unchanged = db.prepare_cached(upsert)?.execute(values)? == 1;
         ensure!(is_unchanged, "endpoint `{endpoint}` has changed the content of block {}; replace it", block.height);
-        if is_first {
+        if self.nodes.first().is_some_and(|first| first.name() == endpoint) {
             self.store_movements(db, block)?;
         }
         if block.height == self.next(db, source.node)? {

@@ -168,7 +168,7 @@ impl BitcoinChain {
             if coins.is_empty() {
                 break;
             }
-            if node.head.is_none() {
+            if node.head.is_none() || node.rescan_fault.is_some() {
                 return Ok(None);
             }
             let absent = |coins: Vec<Coin>, found: Vec<bool>| -> Vec<Coin> {

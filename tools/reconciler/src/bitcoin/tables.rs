@@ -56,12 +56,6 @@ pub(super) const SCHEMA: &str = "
         net TEXT, key TEXT, tx TEXT, endpoint TEXT, height INTEGER NOT NULL, detail TEXT NOT NULL,
         PRIMARY KEY (net, key, tx, endpoint));";
 
-/// How many endpoints have shown a block, and in how many different versions.
-pub(super) struct Versions {
-    pub(super) endpoints: i64,
-    pub(super) distinct: i64,
-}
-
 /// A block on which all endpoints agree.
 pub(super) struct AgreedBlock {
     pub(super) hash: String,
@@ -83,12 +77,6 @@ impl BitcoinChain {
         let query = "SELECT hash, time_ms FROM bitcoin_blocks WHERE net = ? AND height = ? LIMIT 1";
         let read = |row: &rusqlite::Row<'_>| Ok(AgreedBlock { hash: row.get(0)?, time: read_time(row, "time_ms")? });
         Ok(select(db, query, params![self.net(), height], read)?.pop())
-    }
-
-    pub(super) fn versions(&self, db: &Connection, height: i64) -> anyhow::Result<Versions> {
-        let query = "SELECT count(*), count(DISTINCT content) FROM bitcoin_blocks WHERE net = ? AND height = ?";
-        let read = |row: &rusqlite::Row<'_>| Ok(Versions { endpoints: row.get(0)?, distinct: row.get(1)? });
-        Ok(db.prepare_cached(query)?.query_row(params![self.net(), height], read)?)
     }
 
     /// The next block to read from an endpoint.

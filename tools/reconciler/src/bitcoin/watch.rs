@@ -41,6 +41,7 @@ impl BitcoinChain {
         let db = pass.db;
         let deadline = Instant::now() + STEP_TIME;
         let transaction = db.unchecked_transaction()?;
+        self.report_skipped_blocks(db)?;
         self.update_endpoints(db)?;
         self.update_keys(pass)?;
         transaction.commit()?;
@@ -75,6 +76,7 @@ impl BitcoinChain {
         let stored = select(db, query, [net], |row| Ok(row.get::<_, String>(0)?))?;
         let first_mark = format!("{net} first");
         let has_same_endpoints = stored.iter().eq(self.nodes.iter().map(|node| node.name()));
+        self.update_joining(db, has_same_endpoints)?;
         if has_same_endpoints && mark(db, &first_mark)? == Some(first) {
             return Ok(());
         }
@@ -90,6 +92,7 @@ impl BitcoinChain {
         db.execute("UPDATE bitcoin_scripts SET satoshis = NULL WHERE net = ?", [net])?;
         db.execute("DELETE FROM bitcoin_movements WHERE net = ?", [net])?;
         set_mark(db, &first_mark, first)?;
+        self.set_tip(db, first - 1)?;
         self.set_agreed(db, first - 1)
     }
 
@@ -117,6 +120,13 @@ impl BitcoinChain {
             self.scan_again(db, *start)?;
         }
         Ok(())
+    }
+
+    /// The starting block in the settings that [`Self::update_keys`] has stored, if they have `deposits`.
+    pub(super) fn stored_start_of_deposits(&self, db: &Connection, key: &KeyName) -> anyhow::Result<Option<i64>> {
+        let query = "SELECT settings FROM bitcoin_keys WHERE net = ? AND key = ? AND settings LIKE '% deposits:%'";
+        let settings = select(db, query, [self.net(), key.as_str()], |row| Ok(row.get::<_, String>(0)?))?.pop();
+        Ok(settings.and_then(|settings| settings.split(' ').nth(1)?.parse().ok()))
     }
 
     fn requests_mark(&self) -> String {
