@@ -5,7 +5,7 @@
 
 mod agree;
 mod balances;
-mod books;
+mod comparison;
 mod customers;
 mod deposits;
 mod derive;
