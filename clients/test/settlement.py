@@ -82,12 +82,58 @@ def transfer(to: str, units: int, token: str = USDC) -> dict[str, Any]:
     return {"to": token, "data": call_data("transfer(address,uint256)", to, units)}
 
 
-class Anvil:
+class EvmNode:
+    """The calls that every EVM node answers."""
+
+    url: str
+
+    def __init__(self) -> None:
+        self._session = requests.Session()
+        self._session.trust_env = False
+
+    def rpc(self, method: str, *params: Any) -> Any:
+        call = {"jsonrpc": "2.0", "id": 1, "method": method, "params": params}
+        answer = self._session.post(self.url, json=call, timeout=cluster.DEADLINE_SECONDS).json()
+        assert "error" not in answer, f"{method}: {answer}"
+        return answer["result"]
+
+    def head(self) -> int:
+        return int(self.rpc("eth_blockNumber"), 16)
+
+    def nonce(self, address: str, block: str = "latest") -> int:
+        return int(self.rpc("eth_getTransactionCount", address, block), 16)
+
+    def balance(self, address: str, token: str | None = None) -> int:
+        """The balance in wei, or in the token's smallest unit."""
+        if token is None:
+            return int(self.rpc("eth_getBalance", address, "latest"), 16)
+        return int(self.rpc("eth_call", {"to": token, "data": call_data("balanceOf(address)", address)}, "latest"), 16)
+
+    def receipt(self, transaction: str) -> Any:
+        """Waits until a transaction is in a block."""
+        return cluster.wait_for(f"{transaction} in a block", lambda: self.rpc("eth_getTransactionReceipt", transaction))
+
+    def complete(self, sender: str, fields: dict[str, Any]) -> dict[str, Any]:
+        """Adds the fields that a transaction lacks."""
+        defaults = {"chainId": 1, "nonce": self.nonce(sender), "gas": 150_000, "value": 0}
+        return defaults | {"maxFeePerGas": 20 * GWEI, "maxPriorityFeePerGas": GWEI} | fields
+
+    def broadcast(self, raw: str) -> str:
+        """Returns the transaction's hash."""
+        return str(self.rpc("eth_sendRawTransaction", raw))
+
+    def spend(self, account: LocalAccount, **fields: Any) -> str:
+        """Signs a transaction outside the cluster and broadcasts it. Returns its hash."""
+        signed = account.sign_transaction(self.complete(account.address, fields))
+        return self.broadcast(signed.raw_transaction.to_0x_hex())
+
+
+class Anvil(EvmNode):
     """A new chain with the three tokens. It mines each transaction at once. The last two blocks are not final."""
 
     def __init__(self, *options: str) -> None:
-        self._options, self._session = options, requests.Session()
-        self._session.trust_env = False
+        super().__init__()
+        self._options = options
 
     def __enter__(self) -> Self:
         port = free_port()
@@ -125,15 +171,6 @@ class Anvil:
             self.rpc("anvil_setStorageAt", address, slot, f"0x{10**9 * TOKEN:064x}")
         self.mine(3)
 
-    def rpc(self, method: str, *params: Any) -> Any:
-        call = {"jsonrpc": "2.0", "id": 1, "method": method, "params": params}
-        answer = self._session.post(self.url, json=call, timeout=cluster.DEADLINE_SECONDS).json()
-        assert "error" not in answer, f"{method}: {answer}"
-        return answer["result"]
-
-    def head(self) -> int:
-        return int(self.rpc("eth_blockNumber"), 16)
-
     def mine(self, blocks: int = 1) -> None:
         self.rpc("anvil_mine", blocks)
 
@@ -148,19 +185,6 @@ class Anvil:
         """Replaces the last blocks with empty ones. Their transactions do not return to the pool."""
         self.rpc("anvil_reorg", depth, [])
 
-    def nonce(self, address: str, block: str = "latest") -> int:
-        return int(self.rpc("eth_getTransactionCount", address, block), 16)
-
-    def balance(self, address: str, token: str | None = None) -> int:
-        """The balance in wei, or in the token's smallest unit."""
-        if token is None:
-            return int(self.rpc("eth_getBalance", address, "latest"), 16)
-        return int(self.rpc("eth_call", {"to": token, "data": call_data("balanceOf(address)", address)}, "latest"), 16)
-
-    def receipt(self, transaction: str) -> Any:
-        """Waits until a transaction is in a block."""
-        return cluster.wait_for(f"{transaction} in a block", lambda: self.rpc("eth_getTransactionReceipt", transaction))
-
     def transact(self, **fields: Any) -> Any:
         """Has FAUCET send a transaction, and returns its receipt. Needs automatic mining."""
         receipt = self.receipt(self.rpc("eth_sendTransaction", {"from": FAUCET} | fields))
@@ -172,20 +196,6 @@ class Anvil:
         self.transact(to=address, value=hex(10 * ETHER))
         self.transact(**transfer(address, units, token))
         self.finalise()
-
-    def complete(self, sender: str, fields: dict[str, Any]) -> dict[str, Any]:
-        """Adds the fields that a transaction lacks."""
-        defaults = {"chainId": 1, "nonce": self.nonce(sender), "gas": 150_000, "value": 0}
-        return defaults | {"maxFeePerGas": 20 * GWEI, "maxPriorityFeePerGas": GWEI} | fields
-
-    def broadcast(self, raw: str) -> str:
-        """Returns the transaction's hash."""
-        return str(self.rpc("eth_sendRawTransaction", raw))
-
-    def spend(self, account: LocalAccount, **fields: Any) -> str:
-        """Signs a transaction outside the cluster and broadcasts it. Returns its hash."""
-        signed = account.sign_transaction(self.complete(account.address, fields))
-        return self.broadcast(signed.raw_transaction.to_0x_hex())
 
 
 class Key:
@@ -288,7 +298,7 @@ class Program:
 class Reconciler:
     """A configuration that watches keys from the chain's present block. Edit `config` at any time."""
 
-    def __init__(self, chain: Anvil | None, *keys: Key, paths: Sequence[str] = ("m",), **settings: Any) -> None:
+    def __init__(self, chain: EvmNode | None, *keys: Key, paths: Sequence[str] = ("m",), **settings: Any) -> None:
         self.folder, directory = new_folder(), cluster.shared().directory
         self.file, self.report_file = self.folder / "reconcile.toml", self.folder / "report.json"
         profile = str(directory / "reconciler/profile.toml")

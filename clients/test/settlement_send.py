@@ -30,7 +30,7 @@ def key(name: str) -> Key:
 class Sender:
     """A configuration and its outbox. By default a block is final at once, and fees are never raised."""
 
-    def __init__(self, chain: Anvil, signer: Key, **settings: Any) -> None:
+    def __init__(self, chain: settlement.EvmNode, signer: Key, **settings: Any) -> None:
         self.folder = settlement.new_folder()
         self.file = self.folder / "send.toml"
         self.config: dict[str, Any] = {"profile": str(cluster.shared().profile), "state": "send.db", "key": signer.name}

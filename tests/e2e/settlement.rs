@@ -30,3 +30,11 @@ fn books_of_an_exchange_match_the_chain() {
         python.env("ANVIL", stock::anvil()).env("LIBFAKETIME", programs::libfaketime())
     });
 }
+
+/// Does nothing outside the long run `geth`, because building geth and waiting for its blocks both take minutes.
+#[test]
+fn exchange_works_on_geth() {
+    if std::env::var_os("TALLY_LONG_RUN").is_some() {
+        run_script("geth_exchange.py", |python| python.env("EVENTS_PYTHON", stock::events()));
+    }
+}

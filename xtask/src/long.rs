@@ -66,6 +66,7 @@ pub(crate) const PARTS: &[Part] = &[
     Part { name: "tools/console", minutes: 7, run: |root| with_slow_cases(root, "console::users_of_two_tenants") },
     Part { name: "tools/sdks", minutes: 15, run: |root| with_slow_cases(root, "packages::every_sdk") },
     Part { name: "settlement", minutes: 40, run: settlement },
+    Part { name: "geth", minutes: 14, run: geth },
     Part { name: "constant-time", minutes: 25, run: constant_time },
     Part { name: "mutants", minutes: 35, run: mutants },
     Part { name: "fuzz/1", minutes: 50, run: |root| fuzz_part(root, 0) },
@@ -124,6 +125,12 @@ fn settlement(root: &Path) -> anyhow::Result<()> {
     let mut bitcoind = Command::new(root.join("xtask/scripts/bitcoind"));
     run_step(root, "bitcoind", bitcoind.env(cache::VARIABLE, cache::directory(root)))?;
     with_slow_cases(root, "settlement::payments_land_once")
+}
+
+fn geth(root: &Path) -> anyhow::Result<()> {
+    let mut geth = Command::new(root.join("xtask/scripts/geth"));
+    run_step(root, "geth", geth.env(cache::VARIABLE, cache::directory(root)))?;
+    with_slow_cases(root, "settlement::exchange_works_on_geth")
 }
 
 fn storm(root: &Path) -> anyhow::Result<()> {
