@@ -6,5 +6,6 @@ mod batches;
 mod calls;
 mod logs;
 mod numbers;
+mod quorum;
 mod server;
 mod settings;
