@@ -6,13 +6,14 @@ mod triggers;
 pub(crate) use paths::PathRange;
 pub(crate) use triggers::{Action, Denials, Triggers};
 
+use crate::chain::is_evm;
 use anyhow::{Context as _, bail, ensure};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use tally_chain_rpc::{Endpoint, EndpointConfig};
+use tally_chain_rpc::{Endpoint, EndpointConfig, Quorum};
 use tally_chains::reserves::Chain;
 use tally_cli_support::input;
 use tally_cli_support::output::UsageError;
@@ -56,11 +57,27 @@ pub(crate) struct ChainConfig {
     /// The CAIP-2 name.
     pub(crate) id: String,
     pub(crate) endpoints: Arc<[EndpointConfig]>,
+    pub(crate) quorum: Quorum,
+    pub(crate) coin_transfers: Option<CoinTransfers>,
     /// A block is final with this many confirmations. The default is the tag `finalized` on EVM chains, 6 on Bitcoin.
     pub(crate) confirmations: Option<u64>,
     /// A head block that is older counts as stale. Each family has its own default.
     pub(crate) max_head_age: Option<Duration>,
     pub(crate) keys: Vec<KeyOnChain>,
+}
+
+/// How the coins that contracts send are found.
+#[derive(Clone, Copy)]
+pub(crate) struct CoinTransfers {
+    pub(crate) source: CoinSource,
+    pub(crate) first_block: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum CoinSource {
+    Logs,
+    Traces,
 }
 
 impl ChainConfig {
@@ -116,6 +133,9 @@ struct File {
 struct ChainSection {
     id: String,
     rpc: Vec<EndpointConfig>,
+    quorum: Option<usize>,
+    coin_transfers: Option<CoinSource>,
+    coin_transfers_from: Option<u64>,
     confirmations: Option<u64>,
     #[serde(default, deserialize_with = "some_duration")]
     max_head_age: Option<Duration>,
@@ -218,9 +238,19 @@ impl ChainSection {
         if let Some(name) = repeated(self.rpc.iter().map(|endpoint| &endpoint.name)) {
             bail!("chain {id} has two endpoints named {name}; rename one");
         }
+
+        let quorum = Quorum::new(self.quorum, self.rpc.len()).with_context(|| format!("chain {id}"))?;
+        let coin_transfers = match (self.coin_transfers, self.coin_transfers_from) {
+            (None, None) => None,
+            _ if !is_evm(&id) => bail!("chain {id}: `coin_transfers` is only for EVM chains; remove it"),
+            (Some(source), Some(first_block)) => Some(CoinTransfers { source, first_block }),
+            _ => bail!("chain {id}: set both `coin_transfers` and its first block, `coin_transfers_from`, or neither"),
+        };
+
         self.rpc.iter_mut().for_each(|endpoint| endpoint.resolve(dir));
-        let Self { rpc: endpoints, confirmations, max_head_age, .. } = self;
-        Ok(ChainConfig { id, endpoints: endpoints.into(), confirmations, max_head_age, keys: Vec::new() })
+        let Self { rpc, confirmations, max_head_age, .. } = self;
+        let endpoints = rpc.into();
+        Ok(ChainConfig { id, endpoints, quorum, coin_transfers, confirmations, max_head_age, keys: Vec::new() })
     }
 }
 

@@ -24,6 +24,9 @@ fn each_mistake_is_named() {
     for (good, bad, message) in [
         ("state =", "stat =", "line 1: unknown field `stat`"),
         ("state =", "state =\u{a0}", "U+00A0"),
+        ("[[chain]]", "[[chain]]\nquorum = 1", "chain eip155:1: `quorum` is 1"),
+        ("[[chain]]", "[[chain]]\ncoin_transfers = \"logs\"", "set both"),
+        ("id = \"eip155:1\"", "id = \"bitcoin\"\ncoin_transfers_from = 1", "only for EVM chains"),
         ("count = 20", "count = 0", "must be at least 1"),
         ("\"5m\"", "\"5 minutes\"", "expected a duration"),
         ("\"alert\"", "\"stop\"", "expected `alert` or `freeze`"),

@@ -1,10 +1,12 @@
-//! Compares the blocks of the endpoints, and applies those that are the same and final at all of them.
+//! Compares the blocks of the endpoints, and applies those that enough of them call final and none contradicts.
 
 use super::Scan;
-use super::heads::TIP_BLOCKS;
+use super::follow::LaneProgress;
+use super::heads::{Source, TIP_BLOCKS};
 use super::lanes::{Lane, Position, StoredBlock, read_block};
 use super::records::{Records, UseKind};
 use super::store::{AGREED, Int, json};
+use super::witnesses::Standing;
 use crate::model::FindingKind;
 use anyhow::Context as _;
 use rusqlite::params;
@@ -19,13 +21,6 @@ pub(super) const KEPT_BLOCKS: u64 = 1_024;
 /// The longest that a block may wait to be called final. Ethereum needs 15 minutes, and the large rollups under an hour.
 const FINALITY_WAIT_MAX_HOURS: u64 = 2;
 
-#[derive(Default)]
-pub(super) struct Agreement {
-    /// The last block up to which all endpoints have shown the same.
-    pub(super) common: Option<u64>,
-    pub(super) blocks_left: u64,
-}
-
 /// The first block that differs between the endpoints.
 struct Difference {
     number: u64,
@@ -33,21 +28,11 @@ struct Difference {
 }
 
 impl Scan<'_> {
-    pub(super) fn agree(&self, lane: Lane, position: Position) -> anyhow::Result<Agreement> {
-        let mut scanned = position.last;
-        let mut forked = Vec::new();
-        let agreed = self.store.block(lane, AGREED, position.agreed)?;
-        for source in self.sources {
-            let Some(last) = self.store.last_block(lane, source.name())? else { return Ok(Agreement::default()) };
-            scanned = scanned.min(last.number);
-            let own = self.store.block(lane, source.name(), position.agreed)?;
-            if own.is_none_or(|own| agreed.is_some_and(|agreed| agreed.hash != own.hash)) {
-                forked.push(source);
-            }
-        }
+    pub(super) fn agree(&self, lane: Lane, position: Position) -> anyhow::Result<LaneProgress> {
+        let Standing { witnesses, forked } = self.standing(lane, position.agreed)?;
         if forked.len() == self.sources.len() {
             self.store.atomically(|| self.undo(lane, position))?;
-            return Ok(Agreement { common: None, blocks_left: 1 });
+            return Ok(LaneProgress { blocks_left: 1, ..LaneProgress::default() });
         }
         for source in &forked {
             let name = source.name();
@@ -56,31 +41,50 @@ impl Scan<'_> {
                 format!("endpoint `{name}` disagrees: it no longer has the final block {number}; check its node");
             source.doubt(self.store.chain, self.doubts, detail);
         }
-        if !forked.is_empty() || !self.is_every_endpoint_working() {
-            return Ok(Agreement::default());
+        if !forked.is_empty() || !self.quorum.is_met(witnesses.len()) {
+            return Ok(LaneProgress::default());
         }
-        let final_at_all = self.sources.iter().map(|source| source.final_block).min().unwrap_or_default();
-        let finalized = if lane == Lane::Past { position.last } else { final_at_all };
-        let (common, is_resolved) = self.compare(lane, position.agreed, scanned, finalized)?;
+
+        let scanned = witnesses.iter().map(|source| self.store.block_up_to(lane, source.name(), position.last));
+        let scanned = scanned.collect::<anyhow::Result<Vec<_>>>()?;
+        let scanned = self.quorum.reached(scanned.iter().flatten().map(|block| block.number)).unwrap_or_default();
+        let finalized = self.quorum.reached(witnesses.iter().map(|source| source.final_block)).unwrap_or_default();
+        let Some((common, is_resolved)) = self.compare(lane, position.agreed, scanned, finalized)? else {
+            return self.agree(lane, position);
+        };
         if lane == Lane::Tip {
             self.remove_deposits(position.agreed, common)?;
+            self.check_finality(&witnesses, finalized.max(position.agreed) + 1, common)?;
         }
-        let goal = common.min(finalized);
-        self.check_finality(lane, goal.max(position.agreed) + 1, common)?;
+
+        let confirmed = witnesses.iter().map(|source| self.last_confirmed(lane, source, position.agreed));
+        let confirmed = confirmed.collect::<anyhow::Result<Vec<_>>>()?;
+        let goal = self.quorum.reached(&confirmed).map_or(0, |last| common.min(*last));
         let next = goal.min(position.agreed + APPLIED_BLOCKS_MAX);
-        if next > position.agreed {
-            self.store.atomically(|| self.apply(lane, position, next))?;
+        let witness = witnesses.iter().zip(confirmed).find(|(_, last)| *last >= next);
+        if let Some((witness, _)) = witness.filter(|_| next > position.agreed) {
+            self.store.atomically(|| self.apply(lane, witness.name(), position, next))?;
         }
-        Ok(Agreement { common: Some(common), blocks_left: goal - next + u64::from(is_resolved) })
+        let blocks_left = goal - next + u64::from(is_resolved);
+        Ok(LaneProgress { blocks_left, has_sighting: false, common: Some(common) })
     }
 
-    /// Nothing is judged or settled from block `waiting` on. The times are those that all endpoints have shown, because
-    /// one endpoint can state any time for its own final block.
-    fn check_finality(&self, lane: Lane, waiting: u64, common: u64) -> anyhow::Result<()> {
-        let slowest = self.sources.iter().filter(|one| one.is_final_by_tag).min_by_key(|one| one.final_block);
-        let Some(source) = slowest.filter(|_| waiting < common) else { return Ok(()) };
+    /// The block up to which an endpoint's blocks were final when they were read.
+    fn last_confirmed(&self, lane: Lane, source: &Source, agreed: u64) -> anyhow::Result<u64> {
+        let last = self.store.block_up_to(lane, source.name(), source.final_block)?.map_or(0, |block| block.number);
+        let early = self.store.early_blocks(lane, source.name(), agreed + 1..=last)?;
+        Ok(early.map_or(last, |early| early.start() - 1))
+    }
+
+    /// Nothing is judged or settled from block `waiting` on. The times are those that the endpoints have shown alike,
+    /// because one endpoint can state any time for its own final block.
+    fn check_finality(&self, witnesses: &[&Source], waiting: u64, common: u64) -> anyhow::Result<()> {
+        let sources = witnesses.iter().filter(|source| source.head().is_some_and(|head| head.number >= common));
+        let slowest = sources.min_by_key(|source| source.final_block);
+        let is_waiting = self.config.confirmations.is_none() && waiting < common;
+        let Some(source) = slowest.filter(|_| is_waiting) else { return Ok(()) };
         let name = source.name();
-        let time = |number| anyhow::Ok(self.store.block(lane, name, number)?.map(|block| block.time));
+        let time = |number| anyhow::Ok(self.store.block(Lane::Tip, name, number)?.map(|block| block.time));
         if time(waiting)?
             .zip(time(common)?)
             .is_some_and(|(old, new)| old.plus(FINALITY_WAIT_MAX_HOURS * 3_600_000) < new)
@@ -95,15 +99,26 @@ impl Scan<'_> {
         Ok(())
     }
 
-    /// Returns the last block that is the same at all endpoints, and whether the next one has just become the same.
-    fn compare(&self, lane: Lane, agreed: u64, scanned: u64, finalized: u64) -> anyhow::Result<(u64, bool)> {
+    /// Returns the last block before a difference, and whether the next one has just become the same. Returns
+    /// `None` if an endpoint has been left out, so that the comparison must begin again.
+    fn compare(&self, lane: Lane, agreed: u64, scanned: u64, finalized: u64) -> anyhow::Result<Option<(u64, bool)>> {
         let Some(Difference { number, is_other_block }) = self.first_difference(lane, agreed, scanned)? else {
-            return Ok((scanned, false));
+            return Ok(Some((scanned, false)));
         };
         if is_other_block && number > finalized && scanned - number < TIP_BLOCKS {
-            return Ok((number - 1, false));
+            return Ok(Some((number - 1, false)));
         }
-        self.read_again(lane, number)?;
+
+        // A wrong answer must not block the scan for ever.
+        for source in self.sources {
+            if self.store.block(lane, source.name(), number)?.is_some() {
+                self.attempt(lane, source, || self.reread(lane, source, number, number));
+            }
+        }
+        if self.forget_stopped(lane, number)? {
+            return Ok(None);
+        }
+
         let is_resolved = self.first_difference(lane, number - 1, number)?.is_none();
         if !is_resolved {
             let names: Vec<_> = self.sources.iter().map(|source| format!("`{}`", source.name())).collect();
@@ -115,7 +130,7 @@ impl Scan<'_> {
             );
             self.doubts.add(self.store.chain, "endpoints disagree", detail);
         }
-        Ok((number - 1, is_resolved))
+        Ok(Some((number - 1, is_resolved)))
     }
 
     fn first_difference(&self, lane: Lane, after: u64, last: u64) -> anyhow::Result<Option<Difference>> {
@@ -129,38 +144,16 @@ impl Scan<'_> {
         Ok(found?.pop())
     }
 
-    /// Asks every endpoint for one block again, so that a wrong answer does not block the scan for ever.
-    fn read_again(&self, lane: Lane, number: u64) -> anyhow::Result<()> {
-        for source in self.sources {
-            let parent = self.store.block(lane, source.name(), number - 1)?.map(|block| block.hash);
-            let read = self.examine(source, number..=number).and_then(|blocks| {
-                self.record_sightings(source, &blocks)?;
-                let mut records = self.records(source, &blocks)?;
-                self.record_permits(source, &blocks, &records)?;
-                Ok((records.pop(), blocks.first().map(|one| one.block.header)))
-            });
-            match read {
-                Ok((Some(records), Some(header))) if Some(header.parent) == parent => {
-                    self.store.atomically(|| self.store.put_block(lane, source.name(), header.into(), &records))?;
-                }
-                Ok(_) => {}
-                Err(error) => source.fail(self.store.chain, self.doubts, &error),
-            }
-        }
-        Ok(())
-    }
-
     /// Makes the blocks up to `next` final.
-    fn apply(&self, lane: Lane, position: Position, next: u64) -> anyhow::Result<()> {
-        let first = self.sources.first().context("the chain has no endpoint")?.name();
-        let range = params![lane, first, Int(position.agreed), Int(next)];
+    fn apply(&self, lane: Lane, witness: &str, position: Position, next: u64) -> anyhow::Result<()> {
+        let range = params![lane, witness, Int(position.agreed), Int(next)];
         let query = "SELECT * FROM evm_blocks WHERE chain = ?1 AND lane = ?2 AND source = ?3
                      AND number > ?4 AND number <= ?5 AND records != '' ORDER BY number";
         for (block, records) in self.store.rows(query, range, |row| Ok((read_block(row)?, json(row, "records")?)))? {
             self.apply_records(block, &records)?;
         }
         self.store.run(
-            "INSERT OR REPLACE INTO evm_blocks SELECT chain, lane, '', number, hash, time_ms, '' FROM evm_blocks
+            "INSERT OR REPLACE INTO evm_blocks SELECT chain, lane, '', number, hash, time_ms, '', FALSE FROM evm_blocks
              WHERE chain = ?1 AND lane = ?2 AND source = ?3 AND number >= ?4 AND number <= ?5",
             range,
         )?;
@@ -190,6 +183,7 @@ impl Scan<'_> {
                 self.report(FindingKind::UnverifiedActivity, address, &tx.to_string(), Some(tx), detail)?;
             }
         }
+        self.report_misplaced(block.number, records)?;
         self.store.put_flows(block.number, &records.flows)?;
         records.arrivals.iter().try_for_each(|arrival| self.queue_arrival(block, arrival))?;
         records.tokens.iter().zip(0..).try_for_each(|(activity, position)| self.add_activity(block, position, activity))
@@ -205,6 +199,7 @@ impl Scan<'_> {
         self.store.put_block(lane, AGREED, kept, &Records::default())?;
         self.store.set_lane(lane, Position { agreed: kept.number, ..position })?;
         if lane == Lane::Tip {
+            self.store.check_books_again_after(kept.number)?;
             self.store.undo_nonce_checks_after(kept.number)?;
             self.store.undo_activity_after(kept.number)?;
             self.store.run("DELETE FROM evm_flows WHERE chain = ?1 AND block > ?2", params![Int(kept.number)])?;

@@ -1,7 +1,7 @@
-//! Follows the chain as one endpoint shows it, through reorganisations of any depth.
+//! Follows the chain as each endpoint shows it, through reorganisations of any depth.
 
 use super::Scan;
-use super::heads::Source;
+use super::heads::{Source, Stall};
 use super::lanes::{Lane, Position, StoredBlock, read_block};
 use super::records::{Examined, Records};
 use super::store::{AGREED, Int};
@@ -17,6 +17,18 @@ pub(super) const TURN: Duration = Duration::from_secs(2);
 const BATCH_BLOCKS_MAX: u64 = 32;
 const BATCH_TRANSACTIONS: u64 = 2_000;
 
+/// A failed turn that the tip can do without is repeated after this many times its length, so that a hang costs little.
+const RETRY_FACTOR: u32 = 10;
+
+/// The result of all turns in a lane.
+#[derive(Default)]
+pub(super) struct LaneProgress {
+    pub(super) blocks_left: u64,
+    pub(super) has_sighting: bool,
+    /// The last block that enough endpoints have shown, and up to which none has shown anything else.
+    pub(super) common: Option<u64>,
+}
+
 /// The result of one endpoint's turn.
 #[derive(Default)]
 pub(super) struct Progress {
@@ -26,10 +38,56 @@ pub(super) struct Progress {
 }
 
 impl Scan<'_> {
-    pub(super) fn follow(&self, lane: Lane, position: Position, source: &Source) -> anyhow::Result<Progress> {
+    /// Gives each endpoint a turn, and applies what they agree on.
+    pub(super) fn advance_lane(&self, lane: Lane) -> anyhow::Result<LaneProgress> {
+        let Some(position) = self.store.lane(lane)? else { return Ok(LaneProgress::default()) };
+        let mut backlog = 0;
+        let mut current = 0;
+        for source in self.sources {
+            let Some(progress) = self.attempt(lane, source, || self.follow(lane, position, source)) else { continue };
+            // The pass ends here, so that nothing delays the freeze.
+            if progress.has_sighting {
+                return Ok(LaneProgress { blocks_left: progress.blocks_left.max(1), has_sighting: true, common: None });
+            }
+            let last = self.store.last_block(lane, source.name())?.map_or(0, |block| block.number);
+            current += usize::from(progress.blocks_left == 0 && !self.is_behind(last));
+            backlog = progress.blocks_left.max(backlog);
+        }
+
+        // The lane does not wait for the slowest endpoints if the quorum can do without them.
+        let backlog = if self.quorum.is_met(current) { 0 } else { backlog };
+        let agreed = self.agree(lane, position)?;
+        Ok(LaneProgress { blocks_left: agreed.blocks_left.max(backlog), ..agreed })
+    }
+
+    /// Does a lane's work at an endpoint that answers. A failure in the past lane does not affect the tip.
+    pub(super) fn attempt<T>(&self, lane: Lane, source: &Source, work: impl Fn() -> anyhow::Result<T>) -> Option<T> {
+        source.head()?;
+        let began = Instant::now();
+        let others = self.sources.iter().filter_map(Source::head).count() - 1;
+        let may_rest = lane == Lane::Past || self.quorum.is_met(others);
+        let resting = source.failures.borrow_mut().remove(&lane).filter(|last| may_rest && began < last.retry_at);
+        let failure = match resting {
+            Some(failure) => failure,
+            None => match work() {
+                Ok(result) => return Some(result),
+                Err(error) => Stall { cause: format!("{error:#}"), retry_at: began + began.elapsed() * RETRY_FACTOR },
+            },
+        };
+
+        source.doubt(self.store.chain, self.doubts, failure.cause.clone());
+        source.failures.borrow_mut().insert(lane, failure);
+        match lane {
+            Lane::Past => source.endpoint.end_pause(),
+            _ => source.fail(),
+        }
+        None
+    }
+
+    fn follow(&self, lane: Lane, position: Position, source: &Source) -> anyhow::Result<Progress> {
         let Some(head) = source.head() else { return Ok(Progress::default()) };
         let name = source.name();
-        let goal = head.number.min(position.last);
+        let goal = if lane == Lane::Past { source.final_block.min(position.last) } else { head.number };
         let began = Instant::now();
         let mut last = self.resume(lane, position, source, head)?;
         let mut progress = Progress::default();
@@ -44,7 +102,6 @@ impl Scan<'_> {
             if progress.has_sighting {
                 break;
             }
-            let headers = || blocks.iter().map(|examined| examined.block.header);
             if !is_chain(last, &blocks) {
                 ensure!(
                     !has_rewound,
@@ -67,17 +124,15 @@ impl Scan<'_> {
                     return self.look_out(lane, source, last, goal);
                 }
             };
-            self.store.atomically(|| {
-                headers()
-                    .zip(&records)
-                    .try_for_each(|(header, one)| self.store.put_block(lane, name, header.into(), one))
-            })?;
-            last = headers().next_back().map_or(last, StoredBlock::from);
+            self.store.atomically(|| self.store.put_read(lane, source, &blocks, &records))?;
+            last = blocks.last().map_or(last, |examined| examined.block.header.into());
             if began.elapsed() > TURN {
                 break;
             }
         }
-        Ok(Progress { blocks_left: goal.saturating_sub(last.number), ..progress })
+
+        let early = if progress.has_sighting { 0 } else { self.reread_final(lane, source, position.agreed)? };
+        Ok(Progress { blocks_left: goal.saturating_sub(last.number) + early, ..progress })
     }
 
     /// Reads some blocks after `last`, and adapts the size of the next batch to theirs.
@@ -95,7 +150,17 @@ impl Scan<'_> {
         let agreed = position.agreed;
         let last = match (self.store.last_block(lane, name)?, self.store.block(lane, AGREED, agreed)?) {
             (Some(last), _) => last,
-            (None, Some(block)) => self.continue_after(lane, source, block)?,
+            (None, Some(block)) => {
+                // One that has stopped on a short fork is behind, although its head may be after the agreed block.
+                ensure!(
+                    source.final_block >= agreed || (head.number >= agreed && !self.is_behind(head.number)),
+                    "endpoint `{name}` lags: it has not finalized block {agreed}; check its node"
+                );
+                if source.header(agreed)?.hash != block.hash {
+                    return self.rewind(lane, source, agreed);
+                }
+                self.continue_after(lane, source, block)?
+            }
             (None, None) => {
                 ensure!(
                     head.number >= agreed,

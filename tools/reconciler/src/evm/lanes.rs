@@ -12,9 +12,6 @@ use rusqlite::{Row, ToSql, params};
 use tally_domain::UnixMillis;
 use tally_settlement::evm::Header;
 
-/// The mark with the last block that release 0.3.0 has made final. It has not recorded what blocks move.
-pub(super) const FLOWS_AFTER: &str = "flows after";
-
 /// The `last` block of the tip lane.
 const NO_END: u64 = i64::MAX.cast_unsigned();
 
@@ -58,24 +55,6 @@ pub(super) fn read_block(row: &Row<'_>) -> anyhow::Result<StoredBlock> {
 }
 
 impl Store<'_> {
-    /// Continues a scan of release 0.3.0. Its unfinished blocks are read again, and requests that share a transaction
-    /// are settled again.
-    pub(super) fn upgrade(self) -> anyhow::Result<()> {
-        self.atomically(|| {
-            if self.mark(FLOWS_AFTER)?.is_some() {
-                return Ok(());
-            }
-            let finished = self.lane(Lane::Past)?.or(self.lane(Lane::Tip)?).map_or(0, |lane| lane.agreed);
-            self.rescan_after(finished)?;
-            self.run(
-                "UPDATE evm_requests SET is_due = 1 WHERE chain = ?1 AND (address, digest) IN (
-                     SELECT address, digest FROM evm_requests WHERE chain = ?1 GROUP BY 1, 2 HAVING count(*) > 1)",
-                &[],
-            )?;
-            self.set_mark(FLOWS_AFTER, finished)
-        })
-    }
-
     pub(super) fn lane(self, lane: Lane) -> anyhow::Result<Option<Position>> {
         let read = |row: &Row<'_>| Ok(Position { agreed: number(row, "agreed")?, last: number(row, "last")? });
         Ok(self.rows("SELECT * FROM evm_lanes WHERE chain = ?1 AND lane = ?2", params![lane], read)?.pop())
@@ -151,7 +130,7 @@ impl Store<'_> {
         Ok(self.rows(query, &[], read_block)?.pop())
     }
 
-    /// Stores or replaces a block of a source.
+    /// Stores or replaces a block of a source, as an early one.
     pub(super) fn put_block(
         self,
         lane: Lane,
@@ -160,8 +139,18 @@ impl Store<'_> {
         records: &Records,
     ) -> anyhow::Result<()> {
         let text = if *records == Records::default() { String::new() } else { serde_json::to_string(records)? };
+        let query =
+            "SELECT records != ?5 FROM evm_blocks WHERE chain = ?1 AND lane = ?2 AND source = ?3 AND number = ?4";
+        if self.block(lane, source, block.number)?.is_some_and(|old| old.hash != block.hash) {
+            self.forget_after(lane, source, block.number.saturating_sub(1))?;
+        } else if lane == Lane::Tip
+            && self.value::<bool>(query, params![lane, source, Int(block.number), text])? == Some(true)
+        {
+            self.check_books_again_after(block.number.saturating_sub(1))?;
+        }
+
         self.run(
-            "INSERT OR REPLACE INTO evm_blocks VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)",
+            "INSERT OR REPLACE INTO evm_blocks VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, TRUE)",
             params![lane, source, Int(block.number), block.hash.0, Int(block.time.0), text],
         )?;
         if lane == Lane::Tip && source != AGREED {
@@ -172,17 +161,20 @@ impl Store<'_> {
         Ok(())
     }
 
-    /// Forgets what a source has shown after a block.
-    pub(super) fn forget_after(self, lane: Lane, source: &str, block: u64) -> anyhow::Result<()> {
+    /// Deletes what a source has shown after a block, and returns whether there was anything.
+    pub(super) fn delete_after(self, lane: Lane, source: &str, block: u64) -> anyhow::Result<bool> {
         if lane == Lane::Tip {
-            self.check_books_again_after(block)?;
+            let uses = "DELETE FROM evm_uses WHERE chain = ?1 AND source = ?2 AND block > ?3";
+            self.run(uses, params![source, Int(block)])?;
         }
         let blocks = "DELETE FROM evm_blocks WHERE chain = ?1 AND lane = ?2 AND source = ?3 AND number > ?4";
-        if self.run(blocks, params![lane, source, Int(block)])? > 0 && lane == Lane::Tip {
-            self.run(
-                "DELETE FROM evm_uses WHERE chain = ?1 AND source = ?2 AND block > ?3",
-                params![source, Int(block)],
-            )?;
+        Ok(self.run(blocks, params![lane, source, Int(block)])? > 0)
+    }
+
+    /// Forgets what a source has shown after a block, and the checks that may rest on it.
+    pub(super) fn forget_after(self, lane: Lane, source: &str, block: u64) -> anyhow::Result<()> {
+        if self.delete_after(lane, source, block)? && lane == Lane::Tip {
+            self.check_books_again_after(block)?;
             self.run(
                 "UPDATE evm_addresses SET sample = NULL, is_due = 1
                  WHERE chain = ?1 AND sample IS NOT NULL AND sampled_at > ?2",

@@ -5,6 +5,7 @@
 //! block. An address *is late* if it has been watched only since a request named it, and not since the starting block.
 
 use super::Scan;
+use super::heads::Source;
 use super::lanes::Lane;
 use super::store::{Int, Store, address, number, optional_number};
 use crate::model::FindingKind;
@@ -48,11 +49,17 @@ impl Store<'_> {
 }
 
 impl Scan<'_> {
-    /// `common` is the last block that all endpoints have shown alike. Returns 1 if work remains, and otherwise 0.
+    /// `common` is the last block that the endpoints have shown alike. Returns 1 if work remains, and otherwise 0.
     pub(super) fn check_nonces(&self, common: u64) -> anyhow::Result<u64> {
-        let Some(tip) = self.store.lane(Lane::Tip)?.filter(|_| self.is_every_endpoint_working()) else { return Ok(0) };
+        let Some(tip) = self.store.lane(Lane::Tip)? else { return Ok(0) };
         let block = if common - tip.agreed <= STATE_BLOCKS { tip.agreed } else { common };
-        let result = self.sample(block).and_then(|has_more| Ok(self.judge_samples(tip.agreed)? || has_more));
+        let sources = self.standing(Lane::Tip, block)?.witnesses;
+        if !self.quorum.is_met(sources.len()) {
+            return Ok(0);
+        }
+
+        let sampled = self.sample(&sources, block);
+        let result = sampled.and_then(|has_more| Ok(self.judge_samples(&sources, tip.agreed)? || has_more));
         Ok(result.map(u64::from).unwrap_or_else(|error| {
             self.doubts.add(self.store.chain, "nonces", format!("{error:#}"));
             0
@@ -60,7 +67,7 @@ impl Scan<'_> {
     }
 
     /// Returns whether more addresses are due.
-    fn sample(&self, block: u64) -> anyhow::Result<bool> {
+    fn sample(&self, sources: &[&Source], block: u64) -> anyhow::Result<bool> {
         let query = "SELECT address, is_due FROM evm_addresses a INDEXED BY evm_addresses_to_sample
                      WHERE chain = ?1 AND sample IS NULL
                        AND (SELECT start FROM evm_keys k WHERE k.chain = ?1 AND k.key = a.key) <= ?2
@@ -71,16 +78,15 @@ impl Scan<'_> {
         })?;
         let call = |address: &Address| ("eth_getTransactionCount", json!([format!("{address:#x}"), Quantity(block)]));
         let calls: Vec<_> = chosen.iter().map(|(address, _)| call(address)).collect();
-        let mut answers = Vec::new();
-        for source in self.sources {
+        let answers = self.ask_each(sources, |source| {
             let counts = source.endpoint.batch::<Quantity>(&calls)?.into_iter().map(|count| Ok(count?.0));
             let counts = counts.collect::<anyhow::Result<Vec<u64>>>()?;
             // A zero can mean that the state is gone. `count` then fails, and does so for any address.
             if let Some(((address, _), _)) = chosen.iter().zip(&counts).find(|(_, count)| **count == 0) {
                 source.count(*address, block)?;
             }
-            answers.push(counts);
-        }
+            Ok(counts)
+        })?;
         self.store.atomically(|| {
             let mut has_more = chosen.len() as u64 == SAMPLES_MAX && chosen.iter().all(|(_, is_due)| *is_due);
             for (position, (address, _)) in chosen.iter().enumerate() {
@@ -105,7 +111,7 @@ impl Scan<'_> {
     }
 
     /// Returns whether blocks must be scanned again first.
-    fn judge_samples(&self, final_block: u64) -> anyhow::Result<bool> {
+    fn judge_samples(&self, sources: &[&Source], final_block: u64) -> anyhow::Result<bool> {
         let query = "SELECT address, sample, sampled_at, start, is_late, first_nonce, used_below
                      FROM evm_addresses INDEXED BY evm_addresses_sampled JOIN evm_keys USING (chain, key)
                      WHERE chain = ?1 AND sample IS NOT NULL AND sampled_at <= ?2";
@@ -120,7 +126,8 @@ impl Scan<'_> {
                 used_below: optional_number(row, "used_below")?,
             })
         })?;
-        let first_nonces = samples.iter().map(|sample| self.first_nonce(sample)).collect::<anyhow::Result<Vec<_>>>()?;
+        let first_nonces =
+            samples.iter().map(|sample| self.first_nonce(sources, sample)).collect::<anyhow::Result<Vec<_>>>()?;
         self.store.atomically(|| {
             for (sample, first_nonce) in samples.iter().zip(first_nonces) {
                 if !self.judge_sample(sample, first_nonce)? {
@@ -139,19 +146,16 @@ impl Scan<'_> {
 
     /// The count at the starting block. If no endpoint has that state, it is taken from what the scan has seen.
     /// Answers that differ are an error: a high one would make a theft look old, and a low one an old transaction new.
-    fn first_nonce(&self, sample: &Sample) -> anyhow::Result<u64> {
+    fn first_nonce(&self, sources: &[&Source], sample: &Sample) -> anyhow::Result<u64> {
         if let Some(known) = sample.first_nonce.or((sample.count == 0).then_some(0)) {
             return Ok(known);
         }
-        let mut stated = Vec::new();
-        for source in self.sources {
-            match source.count(sample.address, sample.start) {
-                Ok(count) => stated.push(count),
-                Err(error) if error.is_unavailable() => return Err(error.into()),
-                Err(_) => {}
-            }
-        }
-        if sample.is_late && stated.len() < self.sources.len() {
+        let answers = self.ask_each(sources, |source| match source.count(sample.address, sample.start) {
+            Err(error) if error.is_unavailable() => Err(error.into()),
+            answer => Ok(answer.ok()),
+        })?;
+        let stated: Vec<_> = answers.into_iter().flatten().collect();
+        if sample.is_late && !self.quorum.is_met(stated.len()) {
             return Ok(0);
         }
         let query = "SELECT nonce FROM evm_uses INDEXED BY evm_uses_by_nonce
@@ -169,26 +173,23 @@ impl Scan<'_> {
             sample.start
         );
         if lowest > 0 {
-            self.check_code(sample.address)?;
+            self.ask_each(sources, |source| self.check_code(source, sample.address))?;
         }
         Ok(lowest)
     }
 
     /// An address that was used before the starting block may have been delegated then, which no scanned block shows.
-    fn check_code(&self, address: Address) -> anyhow::Result<()> {
-        for source in self.sources {
-            let code: String = source.endpoint.call("eth_getCode", json!([format!("{address:#x}"), "latest"]))?;
-            if code != "0x" {
-                let detail = format!(
-                    "endpoint `{}` shows that {address} is delegated to a contract (EIP-7702), which can move its \
-                     funds unnoticed; look the address up in a block explorer, and move the funds or revoke the \
-                     delegation",
-                    source.name()
-                );
-                return self.report(FindingKind::UnverifiedActivity, address, "delegation", None, detail);
-            }
+    fn check_code(&self, source: &Source, address: Address) -> anyhow::Result<()> {
+        let code: String = source.endpoint.call("eth_getCode", json!([format!("{address:#x}"), "latest"]))?;
+        if code == "0x" {
+            return Ok(());
         }
-        Ok(())
+        let detail = format!(
+            "endpoint `{}` shows that {address} is delegated to a contract (EIP-7702), which can move its funds \
+             unnoticed; look the address up in a block explorer, and move the funds or revoke the delegation",
+            source.name()
+        );
+        self.report(FindingKind::UnverifiedActivity, address, "delegation", None, detail)
     }
 
     /// Returns false, and changes nothing, if a late address has used nonces that were not seen.

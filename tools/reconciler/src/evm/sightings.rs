@@ -14,6 +14,7 @@ use alloy_primitives::{Address, B256};
 use anyhow::Context as _;
 use rusqlite::params;
 use serde_json::json;
+use tally_chain_rpc::RpcError;
 use tally_domain::{Digest, UnixMillis};
 use tally_settlement::evm::{Receipt, Shown, Signed};
 
@@ -96,7 +97,7 @@ impl Scan<'_> {
         if first_nonce.is_some_and(|first_nonce| signed.nonce < first_nonce) {
             return Ok(Some(Objection::Old));
         }
-        // All endpoints have said that later nonces were unused, so one of them cannot call those old to hide a theft.
+        // The endpoints have agreed that later nonces were unused, so none of them can call those old to hide a theft.
         if agreed_count.is_none_or(|count| signed.nonce < count) {
             if first_nonce.is_none() && is_before_start(source, key, signed) {
                 return Ok(Some(Objection::Old));
@@ -152,16 +153,22 @@ impl Scan<'_> {
     /// Stores the time of each key's starting block. Of different answers, the earliest asks for the most logs.
     pub(super) fn read_start_times(&self) -> anyhow::Result<()> {
         for key in &self.watch.keys {
-            let has_block = |source: &Source| source.head().is_some_and(|head| head.number >= key.start);
-            if self.store.start_time(&key.name)?.is_some() || !self.sources.iter().all(has_block) {
+            let has_block = |source: &&Source| source.head().is_some_and(|head| head.number >= key.start);
+            let sources: Vec<_> = self.sources.iter().filter(has_block).collect();
+            if self.store.start_time(&key.name)?.is_some() || !self.quorum.is_met(sources.len()) {
                 continue;
             }
-            let times = self.sources.iter().map(|source| Ok(source.header(key.start)?.time));
-            match times.collect::<anyhow::Result<Vec<_>>>() {
-                Ok(times) => {
-                    let time = times.into_iter().min().map(|time| Int(time.0));
+
+            // An endpoint that has discarded the block will never know its time, so nothing waits for it.
+            let times = self.ask_each(&sources, |source| match source.header(key.start) {
+                Err(error) if error.downcast_ref::<RpcError>().is_none_or(RpcError::is_unavailable) => Err(error),
+                answer => Ok(answer.ok().map(|header| header.time.0)),
+            });
+            let missing = || format!("no endpoint has the starting block {}; add one with more history", key.start);
+            match times.and_then(|times| times.into_iter().flatten().min().with_context(missing)) {
+                Ok(time) => {
                     let update = "UPDATE evm_keys SET start_ms = ?3 WHERE chain = ?1 AND key = ?2";
-                    self.store.run(update, params![key.name.as_str(), time])?;
+                    self.store.run(update, params![key.name.as_str(), Int(time)])?;
                 }
                 Err(error) => self.doubts.add(self.store.chain, "starting block", format!("{error:#}")),
             }
