@@ -71,18 +71,19 @@ impl Rejection {
         let Some(latest_status) = self.nodes.iter().find_map(rejected_view).cloned() else {
             return Err(clearest_error(self.nodes));
         };
-        let mut is_final = !self.is_completed(latest_status.request_id).await;
+        let mut is_final = !self.may_be_completed(latest_status.request_id).await;
         for (view, _) in &self.targets {
             is_final &= self.is_stopped(&view.request).await;
         }
         self.report(latest_status, is_final)
     }
 
-    /// Whether a node has completed the request before the rejection reached it.
-    async fn is_completed(&self, id: RequestId) -> bool {
+    /// Whether a node may have completed the request before the rejection reached it. Silence does not rule that out.
+    async fn may_be_completed(&self, id: RequestId) -> bool {
         let not_waiting = self.nodes.iter().filter(|answer| refusal_reason(answer) == Some(Reason::NotWaiting));
         let requests = join_all(not_waiting.map(|answer| answer.node.request(id))).await;
-        requests.iter().flatten().any(|request| matches!(request.state, RequestState::Completed(_)))
+        let mut states = requests.into_iter().map(|request| request.map(|request| request.state));
+        states.any(|state| matches!(state, Ok(RequestState::Completed(_)) | Err(_)))
     }
 
     /// Whether the nodes that lack the rejection are too few to carry out the request.
