@@ -7,7 +7,7 @@ use crate::retry::RetryPlan;
 use crate::timeouts::READ;
 use futures_util::future::join_all;
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::cancel::{CANCELLATION_TYPE, Cancellation};
 use tally_domain::dsse::Envelope;
 use tally_domain::{ActionKind, Reason, RequestId};
@@ -61,9 +61,9 @@ impl Client {
 
     /// The cancellations of the intents that nodes hold under an ID, with the most common one first.
     async fn targets(&self, id: RequestId) -> Result<Vec<Target>, ClientError> {
-        let mut views = look_up(self.each_node().collect(), id).await;
+        let mut views = look_up(Self::distinct(self.each_node()), id).await;
         // A node that is only faster than the others must not decide alone.
-        let patient: Vec<_> = (0..).map_while(|index| self.pinned(index)).collect();
+        let patient = Self::distinct((0..).map_while(|index| self.pinned(index)));
         if views.iter().filter(|view| !view.as_ref().is_err_and(ClientError::is_transient)).count() < CONFIRMATIONS {
             views = look_up(patient.clone(), id).await;
         }
@@ -91,6 +91,12 @@ impl Client {
             most_common.nodes.extend(unaware);
         }
         Ok(targets)
+    }
+
+    /// Of one client for each endpoint, omits those whose endpoint the profile repeats. A node must not confirm itself.
+    fn distinct(nodes: impl Iterator<Item = Self>) -> Vec<Self> {
+        let mut seen = BTreeSet::new();
+        nodes.filter(|node| node.links.iter().all(|link| seen.insert(link.endpoint.clone()))).collect()
     }
 
     /// The encoded cancellation of a request. The ID is the caller's, or a node could have any request cancelled.

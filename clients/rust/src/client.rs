@@ -40,7 +40,7 @@ const HOME_HANGS_MAX: u32 = 2;
 #[derive(Clone)]
 pub struct Client {
     profile: Arc<Profile>,
-    links: Vec<Link>,
+    pub(crate) links: Vec<Link>,
     /// All endpoints of the profile, including those that this client does not call. A response from another node shows
     /// that the called one hangs.
     all_links: Arc<[Link]>,
