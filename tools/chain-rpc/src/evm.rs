@@ -1,7 +1,7 @@
 //! `eth_getLogs` within an endpoint's limits, counts and balances, and the encoding of values on EVM chains.
 
 pub use crate::account::count_at;
-pub use crate::balances::{ADDRESSES_AT_ONCE, BalanceReader};
+pub use crate::balances::{ADDRESSES_AT_ONCE, BalanceReader, decimals};
 pub use crate::numbers::{Hex, HexDigits, Quantity};
 
 use crate::endpoint::Endpoint;

@@ -33,9 +33,9 @@ impl BalanceCall {
         aggregateCall { calls: calls.map(|(target, data)| Call { target, data: data.into() }).collect() }.abi_encode()
     }
 
-    /// Reads the result of a single call. An address without code returns nothing, and nobody has a balance there.
+    /// Reads the result of a single call. An empty one is not zero, because faulty nodes give it too.
     pub fn read_single(result: &[u8]) -> Option<U256> {
-        if result.is_empty() { Some(U256::ZERO) } else { result.first_chunk::<32>().copied().map(U256::from_be_bytes) }
+        result.first_chunk::<32>().copied().map(U256::from_be_bytes)
     }
 
     /// Reads the result of an aggregate call. Returns `None` unless it has one balance for each owner.
