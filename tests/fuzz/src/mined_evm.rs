@@ -5,7 +5,7 @@ use alloy_primitives::{Address, B256, U256};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
-use tally_settlement::evm::{BalanceCall, Block, Log, Receipt, Shown, TRANSFER_TOPIC};
+use tally_settlement::evm::{BalanceCall, Block, BlockTrace, Log, Receipt, Shown, TRANSFER_TOPIC};
 
 pub const DICTIONARY: &[&str] =
     &["\"0x0\"", "\"0x1b\"", "\"0x7e\"", "null", "\"yParity\"", "\"authorizationList\"", "ffffffffffffffff"];
@@ -44,7 +44,9 @@ pub fn answers() -> Vec<Vec<u8>> {
     let receipt = json!({ "blockNumber": "0x1", "blockHash": hash, "status": "0x1", "to": address, "logs": [log] });
     // The result of Multicall3 for one owner: a block number, and a list with one word.
     let balances = [1_u64, 64, 1, 32, 32, 500].iter().flat_map(|word| U256::from(*word).to_be_bytes::<32>()).collect();
-    let documents = sample_blocks().into_iter().map(|(_, block)| block).chain([log, receipt]);
+    let call = json!({ "type": "CALL", "from": address, "to": address, "value": "0x1" });
+    let trace = json!([{ "txHash": hash, "result": { "type": "CALL", "from": address, "calls": [call] } }]);
+    let documents = sample_blocks().into_iter().map(|(_, block)| block).chain([log, receipt, trace]);
     documents.map(|document| document.to_string().into_bytes()).chain([balances]).collect()
 }
 
@@ -57,6 +59,9 @@ pub fn answer(input: &[u8]) -> Verdict {
     }
     if serde_json::from_slice::<Receipt>(input).is_ok() {
         return Verdict::Accepted("receipt".into());
+    }
+    if let Ok(trace) = serde_json::from_slice::<BlockTrace>(input) {
+        return Verdict::Accepted(format!("trace, complete: {}", trace.transfers().is_some()));
     }
     let block = match serde_json::from_slice::<Block>(input) {
         Ok(block) => block,

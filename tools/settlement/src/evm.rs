@@ -10,6 +10,7 @@ mod receipt;
 mod request;
 mod signature;
 mod tokens;
+mod trace;
 
 pub use address::Parent;
 pub use balances::{BalanceCall, MULTICALL};
@@ -21,3 +22,4 @@ pub use receipt::{Execution, Log, Receipt, TOKEN_TOPICS, TRANSFER_TOPIC, Transfe
 pub use request::{Expected, Outcome, Request, RequestKind};
 pub use signature::Signed;
 pub use tokens::{Allowance, Grant, GrantKind, Origin, TokenActivity, TokenEvent, TokenLedger, Unexplained};
+pub use trace::{BlockTrace, InnerTransfer};

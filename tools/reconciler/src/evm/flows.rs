@@ -1,12 +1,10 @@
 //! Adds up what a block moves into and out of each watched balance, whoever has caused it.
 
-use super::store::{Int, Store};
 use super::watch::{COIN, Watch};
 use alloy_primitives::{Address, B256, U256};
-use rusqlite::params;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use tally_settlement::evm::{Block, Deposit, Execution, Flow, Log, Receipt, Signed, TokenEvent, text};
+use tally_settlement::evm::{Block, Deposit, Execution, Flow, InnerTransfer, Log, Receipt, Signed, TokenEvent, text};
 
 /// One asset at one address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -41,7 +39,7 @@ pub(super) struct Party(#[serde(with = "text")] pub(super) Address);
 struct Change {
     flow: Flow,
     payers: Vec<Party>,
-    /// The transaction's own value, until the coin's ERC-20 interface has logged it.
+    /// The transaction's own value, until a log has shown it.
     unlogged: Option<U256>,
 }
 
@@ -73,7 +71,7 @@ impl<'a> Flows<'a> {
         {
             change.flow.gain(deposit.value);
             change.payers.push(Party(from));
-            change.unlogged = Some(deposit.value);
+            change.unlogged = (from != deposit.to).then_some(deposit.value);
         }
     }
 
@@ -88,16 +86,32 @@ impl<'a> Flows<'a> {
         let asset = coin.map_or(log.contract, |_| COIN);
         let decimals = coin.unwrap_or(token).decimals;
         let units = rescale(amount, token.decimals, decimals);
-        let is_logged = |value: &mut U256| rescale(*value, decimals, token.decimals) == amount;
-        if let Some(change) = self.change(log.transaction, asset, from)
-            && change.unlogged.take_if(is_logged).is_none()
+        let is_own_value = |value| rescale(value, decimals, token.decimals) == amount;
+        self.add_transfer(asset, InnerTransfer { transaction: log.transaction, from, to, value: units }, is_own_value);
+    }
+
+    /// Does the same for a log of EIP-7708.
+    pub(super) fn add_coin_log(&mut self, log: &Log) {
+        let Some((from, TokenEvent::Transfer { to, amount })) = log.token_event() else { return };
+        let transfer = InnerTransfer { transaction: log.transaction, from, to, value: amount };
+        self.add_transfer(COIN, transfer, |value| value == amount);
+    }
+
+    pub(super) fn add_traced(&mut self, transfer: InnerTransfer) {
+        self.add_transfer(COIN, transfer, |_| false);
+    }
+
+    fn add_transfer(&mut self, asset: Address, transfer: InnerTransfer, is_own_value: impl Fn(U256) -> bool) {
+        let InnerTransfer { transaction, from, to, value } = transfer;
+        if let Some(change) = self.change(transaction, asset, from)
+            && change.unlogged.take_if(|own| is_own_value(*own)).is_none()
         {
-            change.flow.lose(units);
+            change.flow.lose(value);
         }
-        if let Some(change) = self.change(log.transaction, asset, to)
-            && change.unlogged.take_if(is_logged).is_none()
+        if let Some(change) = self.change(transaction, asset, to)
+            && change.unlogged.take_if(|own| is_own_value(*own)).is_none()
         {
-            change.flow.gain(units);
+            change.flow.gain(value);
             change.payers.push(Party(from));
         }
     }
@@ -129,15 +143,4 @@ impl<'a> Flows<'a> {
 fn rescale(amount: U256, from: u8, to: u8) -> U256 {
     let scale = U256::from(10).saturating_pow(U256::from(from.abs_diff(to)));
     if from < to { amount.saturating_mul(scale) } else { amount / scale }
-}
-
-impl Store<'_> {
-    /// Stores the flows of a final block.
-    pub(super) fn put_flows(self, block: u64, flows: &[AccountFlow]) -> anyhow::Result<()> {
-        for (Account { asset, address }, flow) in flows {
-            let row = params![asset.as_slice(), address.as_slice(), Int(block), serde_json::to_string(flow)?];
-            self.run("INSERT OR REPLACE INTO evm_flows VALUES (?1, ?2, ?3, ?4, ?5)", row)?;
-        }
-        Ok(())
-    }
 }

@@ -5,7 +5,8 @@
 
 use super::Scan;
 use super::heads::Source;
-use super::records::{Examined, Records, logs_of_receipts};
+use super::receipts::logs_of_receipts;
+use super::records::{Examined, Records};
 use super::sightings::Evidence;
 use alloy_primitives::{Address, B256, Bytes, U256, hex};
 use serde_json::{Value, json};

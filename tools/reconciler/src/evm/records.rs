@@ -1,21 +1,23 @@
 //! Reads what an endpoint shows about watched addresses in a range of blocks.
 
 use super::Scan;
+use super::coins::COIN_LOGGER;
 use super::flows::{AccountFlow, Arrival, Flows};
 use super::heads::{GET_BLOCK, Source};
+use super::receipts::{self, Receipts, changed, is_misplaced, logs_of_receipts};
 use super::store::{self, Int, Store};
+use crate::config::CoinSource;
+use crate::model::FindingKind;
 use alloy_primitives::{Address, B256, U256};
 use anyhow::{Context as _, ensure};
 use rusqlite::params;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
-use std::collections::{BTreeSet, HashMap};
+use serde_json::json;
+use std::collections::{BTreeMap, HashSet};
 use std::ops::RangeInclusive;
 use tally_chain_rpc::Kind;
 use tally_chain_rpc::evm::{self, Quantity};
-use tally_settlement::evm::{
-    Block, Deposit, Execution, Log, Receipt, Shown, TOKEN_TOPICS, TokenActivity, TokenEvent, text,
-};
+use tally_settlement::evm::{Block, Deposit, Execution, Log, Shown, TOKEN_TOPICS, TokenActivity, TokenEvent, text};
 
 /// What one block contains about watched addresses. Honest endpoints produce the same records.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +28,9 @@ pub(super) struct Records {
     pub(super) flows: Vec<AccountFlow>,
     #[serde(default)]
     pub(super) arrivals: Vec<Arrival>,
+    /// Deposits that the block lists, although their receipts are of another block.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) misplaced: Vec<Deposit>,
 }
 
 /// A transaction or an authorization of a watched address.
@@ -120,28 +125,64 @@ impl Scan<'_> {
         blocks.collect()
     }
 
-    /// Adds the receipts and the token logs of consecutive blocks.
+    /// Adds the receipts, logs and traces of consecutive blocks.
     pub(super) fn records(&self, source: &Source, blocks: &[Examined]) -> anyhow::Result<Vec<Records>> {
-        let hashes: BTreeSet<_> = blocks.iter().flat_map(Examined::transactions).collect();
-        let calls: Vec<_> = hashes.iter().map(receipt_call).collect();
-        let receipts = hashes.into_iter().zip(source.endpoint.batch::<Receipt>(&calls)?);
-        let receipts = receipts.map(|(hash, receipt)| Ok((hash, receipt?))).collect::<anyhow::Result<_>>()?;
-        let logs = self.token_logs(source, blocks)?;
+        let mut logs = self.token_logs(source, blocks)?;
         let is_in_blocks = |log: &Log| blocks.iter().any(|examined| examined.block.header.hash == log.block_hash);
         ensure!(logs.iter().all(is_in_blocks), changed(source));
-        blocks.iter().map(|block| self.records_of(block, &receipts, &logs).with_context(|| changed(source))).collect()
+
+        // A node can serve a block and its receipts before it has indexed the logs.
+        let logged: HashSet<_> = logs.iter().map(|log| log.transaction).collect();
+        let receipts = receipts::read(source, &self.needed_receipts(blocks, &logged))?;
+        let late = receipts.values().flat_map(|receipt| &receipt.logs).filter(|log| !logged.contains(&log.transaction));
+        logs.extend(late.cloned());
+
+        // A log that an endpoint repeats must not count twice.
+        logs.sort_by_key(|log| (log.block_hash, log.index, log.transaction));
+        logs.dedup();
+        blocks.iter().map(|block| self.records_of(source, block, &receipts, &logs)).collect()
     }
 
-    /// Returns `None` if a receipt is of another block.
-    fn records_of(&self, examined: &Examined, receipts: &HashMap<B256, Receipt>, logs: &[Log]) -> Option<Records> {
+    fn needed_receipts(&self, blocks: &[Examined], logged: &HashSet<B256>) -> BTreeMap<B256, u64> {
+        let mut needed = BTreeMap::new();
+        for examined in blocks {
+            let number = examined.block.header.number;
+            let is_listed = |token: &Address| self.watch.tokens.contains_key(token);
+            let mut unlogged = examined.block.token_deposits(is_listed, |payee| self.watch.covers(payee, number));
+            unlogged.retain(|hash| !logged.contains(hash));
+            needed.extend(examined.transactions().chain(unlogged).map(|hash| (hash, number)));
+        }
+        needed
+    }
+
+    /// Call this only for records that are agreed and final.
+    pub(super) fn report_misplaced(&self, block: u64, records: &Records) -> anyhow::Result<()> {
+        for &Deposit { to: address, transaction, .. } in &records.misplaced {
+            let detail = format!(
+                "block {block} lists a deposit to {address} whose receipt is of another block, so this entry was \
+                 skipped; compare the endpoints with a block explorer"
+            );
+            self.report(FindingKind::UnverifiedActivity, address, &transaction.to_string(), Some(transaction), detail)?;
+        }
+        Ok(())
+    }
+
+    fn records_of(
+        &self,
+        source: &Source,
+        examined: &Examined,
+        receipts: &Receipts,
+        logs: &[Log],
+    ) -> anyhow::Result<Records> {
         let Examined { block, shown, deposits } = examined;
-        let receipt = |hash| receipts.get(&hash).filter(|receipt| receipt.block_hash == block.header.hash);
+        let receipt = |hash: B256| receipts.get(&hash).context("a receipt was not read");
         let mut flows = Flows::new(self.watch, block);
         let mut uses = Vec::new();
         for shown in shown {
             let (signed, kind) = match shown {
                 Shown::Transaction(signed) => {
                     let receipt = receipt(signed.transaction)?;
+                    ensure!(receipt.block_hash == block.header.hash, changed(source));
                     flows.add_transaction(signed, receipt);
                     let execution = receipt.execution.clone();
                     (signed, UseKind::Transaction { digest: signed.digest, r: signed.r, execution })
@@ -155,46 +196,61 @@ impl Scan<'_> {
             };
             uses.push(Use { address: signed.signer, nonce: Some(signed.nonce), transaction: signed.transaction, kind });
         }
+
+        let mut misplaced = Vec::new();
         for deposit in deposits {
-            flows.add_deposit(deposit, receipt(deposit.transaction)?);
+            let receipt = receipt(deposit.transaction)?;
+            if is_misplaced(source, block, receipt)? {
+                misplaced.push(*deposit);
+            } else {
+                flows.add_deposit(deposit, receipt);
+            }
         }
+        for transfer in self.traced_transfers(source, block)? {
+            flows.add_traced(transfer);
+        }
+
         let mut tokens = Vec::new();
         for log in logs.iter().filter(|log| log.block_hash == block.header.hash) {
-            self.add_log(block, log, &mut tokens);
-            flows.add_log(log);
+            if log.contract == COIN_LOGGER && self.reads_coins_from(CoinSource::Logs, block.header.number) {
+                flows.add_coin_log(log);
+            } else {
+                self.add_log(block, log, &mut tokens);
+                flows.add_log(log);
+            }
         }
+
         // A direct `transfer` by the owner is judged by its signature, and changes no allowance.
         let is_own_transfer = |one: &TokenActivity| {
             let is_transfer = |event: &TokenEvent| matches!(event, TokenEvent::Transfer { .. });
             one.sender == one.owner && one.callee == one.token && one.events.iter().all(is_transfer)
         };
         tokens.retain(|one| !is_own_transfer(one));
-        Some(Records { uses, tokens, arrivals: flows.arrivals(), flows: flows.finish() })
+        Ok(Records { uses, tokens, misplaced, arrivals: flows.arrivals(), flows: flows.finish() })
     }
 
-    /// The logs of listed tokens, about any owner. No endpoint accepts a filter with 100,000 owners.
+    /// The logs of listed tokens and the coin, about any owner. No endpoint accepts a filter with 100,000 owners.
     fn token_logs(&self, source: &Source, blocks: &[Examined]) -> anyhow::Result<Vec<Log>> {
-        let (Some(first), Some(last), false) = (blocks.first(), blocks.last(), self.watch.tokens.is_empty()) else {
+        let (Some(first), Some(last)) = (blocks.first(), blocks.last()) else { return Ok(Vec::new()) };
+        let coin = self.reads_coins_from(CoinSource::Logs, last.block.header.number).then_some(COIN_LOGGER);
+        let tokens: Vec<_> = self.watch.tokens.keys().chain(&coin).map(|token| format!("{token:#x}")).collect();
+        if tokens.is_empty() {
             return Ok(Vec::new());
-        };
-        let tokens: Vec<_> = self.watch.tokens.keys().map(|token| format!("{token:#x}")).collect();
+        }
+
         let filter = json!({ "address": tokens, "topics": [TOKEN_TOPICS.map(|topic| topic.to_string())] });
         let numbers = first.block.header.number..=last.block.header.number;
-        let mut logs = match evm::logs::<Log>(&source.endpoint, &filter, numbers) {
+        match evm::logs::<Log>(&source.endpoint, &filter, numbers) {
             // Anybody can fill one block with more logs of a token than an endpoint returns at once.
             Err(error) if error.kind == Kind::TooLarge && blocks.len() == 1 => {
-                logs_of_receipts(source, &first.block, first.block.transaction_hashes()?)?
+                logs_of_receipts(source, &first.block, first.block.transaction_hashes()?)
             }
             Err(error) if error.kind == Kind::TooLarge => {
                 let each = blocks.chunks(1).map(|block| self.token_logs(source, block));
-                each.collect::<anyhow::Result<Vec<_>>>()?.concat()
+                Ok(each.collect::<anyhow::Result<Vec<_>>>()?.concat())
             }
-            logs => logs?,
-        };
-        // A log that an endpoint repeats must not count twice.
-        logs.sort_by_key(|log| (log.block_hash, log.index));
-        logs.dedup();
-        Ok(logs)
+            logs => Ok(logs?),
+        }
     }
 
     pub(super) fn add_log(&self, block: &Block, log: &Log, activities: &mut Vec<TokenActivity>) {
@@ -215,34 +271,4 @@ impl Scan<'_> {
             }
         }
     }
-}
-
-fn receipt_call(transaction: &B256) -> (&'static str, Value) {
-    ("eth_getTransactionReceipt", json!([transaction.to_string()]))
-}
-
-/// All logs of these transactions of a block, from their receipts.
-pub(super) fn logs_of_receipts(source: &Source, block: &Block, transactions: Vec<B256>) -> anyhow::Result<Vec<Log>> {
-    #[derive(Deserialize)]
-    struct Logs {
-        #[serde(rename = "blockHash", with = "text")]
-        block_hash: B256,
-        logs: Vec<Log>,
-    }
-    let calls: Vec<_> = transactions.iter().map(receipt_call).collect();
-    let mut all = Vec::new();
-    for receipt in source.endpoint.batch::<Logs>(&calls)? {
-        let Logs { block_hash, logs } = receipt?;
-        ensure!(block_hash == block.header.hash, changed(source));
-        all.extend(logs);
-    }
-    Ok(all)
-}
-
-fn changed(source: &Source) -> String {
-    format!(
-        "endpoint `{}` returned a receipt or a log that is not of its own block; this is temporary if the chain was \
-         being reorganised",
-        source.name()
-    )
 }

@@ -1,15 +1,19 @@
 //! Blocks, and what they show about watched addresses.
 
-use super::json::{Malformed, bytes, number};
+use super::json::{Malformed, bytes, number, text};
 use super::permits::CallData;
 use super::signature::{self, STANDARD_TYPE_MAX, Signed};
-use alloy_primitives::{Address, B256, U256};
-use serde::Deserialize;
+use alloy_primitives::{Address, B256, Bytes, U256};
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use std::collections::HashSet;
 use tally_domain::UnixMillis;
 
 /// The highest block number and timestamp that is accepted. It leaves room for all arithmetic on them.
 const NUMBER_MAX: u64 = 1 << 48;
+
+/// The selector of `transfer(address,uint256)`.
+const TRANSFER_SELECTOR: [u8; 4] = [0xa9, 0x05, 0x9c, 0xbb];
 
 /// A block's position, as an endpoint states it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -56,13 +60,16 @@ pub enum Shown {
 }
 
 /// A transaction that sends native coins to a watched address, unless it reverts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Deposit {
     /// The stated hash.
+    #[serde(with = "text")]
     pub transaction: B256,
     /// The watched address.
+    #[serde(with = "text")]
     pub to: Address,
     /// The amount, in wei.
+    #[serde(with = "text")]
     pub value: U256,
 }
 
@@ -86,7 +93,10 @@ impl TryFrom<Value> for Block {
     fn try_from(mut block: Value) -> Result<Self, Malformed> {
         match block.get_mut("transactions").map(Value::take) {
             // A list of hashes would hide every transaction.
-            Some(Value::Array(transactions)) if transactions.iter().all(Value::is_object) => {
+            Some(Value::Array(mut transactions)) if transactions.iter().all(Value::is_object) => {
+                // A transaction that an endpoint repeats must not count twice.
+                let mut seen = HashSet::new();
+                transactions.retain(|tx| bytes::<B256>(tx, "hash").ok().is_none_or(|hash| seen.insert(hash)));
                 Ok(Self { header: block.try_into()?, transactions })
             }
             _ => Err(Malformed("transactions")),
@@ -138,6 +148,21 @@ impl Block {
             let value = number::<U256>(tx, "value").ok().filter(|value| !value.is_zero())?;
             let is_standard = number::<u64>(tx, "type").unwrap_or_default() <= STANDARD_TYPE_MAX;
             is_standard.then_some(Deposit { transaction: bytes(tx, "hash").ok()?, to, value })
+        };
+        self.transactions.iter().filter_map(deposit).collect()
+    }
+
+    /// The transactions that call `transfer` of a listed token, with a watched address as the payee.
+    pub fn token_deposits(
+        &self,
+        is_listed: impl Fn(&Address) -> bool,
+        is_watched: impl Fn(&Address) -> bool,
+    ) -> Vec<B256> {
+        let deposit = |tx: &Value| {
+            bytes::<Address>(tx, "to").ok().filter(&is_listed)?;
+            let input: Bytes = bytes(tx, "input").ok()?;
+            let payee = B256::new(*input.strip_prefix(&TRANSFER_SELECTOR)?.first_chunk::<32>()?);
+            bytes::<B256>(tx, "hash").ok().filter(|_| is_watched(&Address::from_word(payee)))
         };
         self.transactions.iter().filter_map(deposit).collect()
     }

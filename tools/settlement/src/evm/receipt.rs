@@ -45,6 +45,8 @@ pub struct Log {
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Value")]
 pub struct Receipt {
+    /// The stated hash of its transaction, or zero.
+    pub transaction: B256,
     /// The number of its block.
     pub block: u64,
     /// The hash of its block.
@@ -53,6 +55,8 @@ pub struct Receipt {
     pub execution: Execution,
     /// Everything that its sender was charged for it, in wei.
     pub fee: U256,
+    /// The logs of all contracts.
+    pub logs: Vec<Log>,
 }
 
 /// What a transaction did.
@@ -145,10 +149,12 @@ impl TryFrom<Value> for Receipt {
             _ => return Err(Malformed("status")),
         };
         Ok(Self {
+            transaction: bytes(&receipt, "transactionHash").unwrap_or_default(),
             block: number(&receipt, "blockNumber")?,
             block_hash: bytes(&receipt, "blockHash")?,
             execution,
             fee: fee(&receipt),
+            logs,
         })
     }
 }

@@ -7,3 +7,4 @@ mod evm;
 mod evm_books;
 mod evm_permits;
 mod evm_tokens;
+mod evm_traces;
