@@ -9,6 +9,9 @@ const PLAIN_GAS: u64 = 21_000;
 /// A token transfer costs 17,100 more if the payee's balance has fallen to zero since the estimate.
 const EMPTY_BALANCE_GAS: u64 = 20_000;
 
+/// What a new token balance costs under EIP-8037, rounded up.
+pub(crate) const NEW_BALANCE_GAS: u64 = 110_000;
+
 /// The highest gas limit of a payment. A transaction that no pool accepts would hold up all later nonces, and EIP-7825
 /// caps one at 16,777,216. This leaves room for rollups such as Arbitrum, which count their data fee as gas.
 pub(crate) const GAS_MAX: u64 = 10_000_000;
@@ -27,7 +30,34 @@ pub(crate) struct Fees {
     pub(crate) tip: Option<u128>,
 }
 
+/// The lowest price that an endpoint has named in a refusal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Floor {
+    pub(crate) wei: u128,
+    pub(crate) part: Part,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Part {
+    Base,
+    Tip,
+    Total,
+}
+
 impl Market {
+    /// A floor beyond the cap is ignored, so that one endpoint cannot stop the raises that another would accept.
+    pub(crate) fn with_floor(self, Floor { wei, part }: Floor, cap: u128) -> Self {
+        let market = match (self, part) {
+            (Self::Legacy { price }, _) => Self::Legacy { price: price.max(wei) },
+            (Self::Eip1559 { base, tip }, Part::Base) => Self::Eip1559 { base: base.max(wei), tip },
+            (Self::Eip1559 { base, tip }, Part::Tip) => Self::Eip1559 { base, tip: tip.max(wei) },
+            (Self::Eip1559 { base, tip }, Part::Total) => {
+                Self::Eip1559 { base, tip: tip.max(wei.saturating_sub(base)) }
+            }
+        };
+        if market.accepts(market.offer(cap)) { market } else { self }
+    }
+
     /// The usual offer, which stays valid while the base fee doubles.
     pub(crate) fn offer(self, cap: u128) -> Fees {
         match self {

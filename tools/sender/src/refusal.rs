@@ -2,6 +2,7 @@
 //!
 //! A text decides whether the sender waits or signs, and can refuse a payment that has no nonce. It never frees a nonce.
 
+use crate::fees::{Floor, Part};
 use crate::payment::Notice;
 use tally_chain_rpc::RpcError;
 
@@ -20,6 +21,7 @@ const LOW_FEE: &[&str] = &[
     "could not replace",
     "fee too low",
     "gas price below",
+    "fee below minimum",
     "less than block base fee",
 ];
 const FAILED_EXECUTION: &[&str] = &[
@@ -35,9 +37,20 @@ const FAILED_EXECUTION: &[&str] = &[
     "could not be completed due to an exception",
 ];
 
+/// The words before an endpoint's lowest price. The first that occur count. Besu names no price.
+const FLOORS: &[(&str, Part)] = &[
+    ("minimum needed ", Part::Tip),            // geth, bor and BSC
+    ("tip needed ", Part::Tip),                // their older releases
+    ("required priority fee ", Part::Tip),     // reth
+    (" < ", Part::Tip),                        // Nethermind
+    ("needs to be higher than ", Part::Total), // Nethermind with a full pool
+    ("basefee: ", Part::Base),                 // Arbitrum
+];
+
 /// Why a transaction is in no pool. Among several endpoints, the first cause in this order counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Cause {
+    BelowFloor(Floor),
     LowFee,
     LowGas,
     LowFunds,
@@ -57,7 +70,7 @@ impl Refusal {
     pub(crate) fn of(errors: &[RpcError]) -> Self {
         let cause = errors.iter().map(cause).min().unwrap_or(Cause::Other);
         let advice = match cause {
-            Cause::LowFee => "If this lasts, check `max_fee` and the endpoints' lowest price.",
+            Cause::BelowFloor(_) | Cause::LowFee => "If this lasts, check `max_fee` and the endpoints' lowest price.",
             Cause::LowGas => {
                 "If this lasts, cancel the payment: a higher gas limit needs `max_fee` and the policy to allow it."
             }
@@ -75,12 +88,24 @@ impl Refusal {
             return self;
         }
         let detail = format!("An earlier transaction is pending, and stays valid. {}", self.notice.detail);
-        Self { notice: Notice::new(BUMP_REFUSED, detail), ..self }
+        // An endpoint may name the price only of a payment that none accepts.
+        let cause = if matches!(self.cause, Cause::BelowFloor(_)) { Cause::LowFee } else { self.cause };
+        Self { cause, notice: Notice::new(BUMP_REFUSED, detail) }
     }
 }
 
+fn floor(error: &RpcError) -> Option<Floor> {
+    let message = error.message.to_ascii_lowercase();
+    FLOORS.iter().find_map(|&(words, part)| {
+        let (_, rest) = message.split_once(words)?;
+        let digits = rest.split(|c: char| !c.is_ascii_digit()).next()?;
+        Some(Floor { wei: digits.parse().ok()?, part })
+    })
+}
+
 fn cause(error: &RpcError) -> Cause {
-    let causes = [(LOW_FUNDS, Cause::LowFunds), (LOW_GAS, Cause::LowGas), (LOW_FEE, Cause::LowFee)];
+    let low_fee = floor(error).map_or(Cause::LowFee, Cause::BelowFloor);
+    let causes = [(LOW_FUNDS, Cause::LowFunds), (LOW_GAS, Cause::LowGas), (LOW_FEE, low_fee)];
     causes.into_iter().find(|(phrases, _)| mentions(error, phrases)).map_or(Cause::Other, |(_, cause)| cause)
 }
 

@@ -1,7 +1,7 @@
 //! The rules that need neither a cluster nor a chain. clients/test/settlement_send.py tests the rest.
 
 use crate::config::Config;
-use crate::fees::{Fees, Market, gas_limit, generous_gas_limit, price_cap};
+use crate::fees::{Fees, Floor, Market, Part, gas_limit, generous_gas_limit, price_cap};
 use crate::mark::Mark;
 use crate::outbox::Outbox;
 use crate::payment::{Ending, Notice, Order, Payment, Progress, State, Terms, Transfer, parse_amount};
@@ -227,6 +227,15 @@ fn steep_replacement_raises_the_paid_price_by_a_tenth() {
 }
 
 #[test]
+fn a_named_price_is_offered_only_within_the_cap() {
+    let offer = |part, cap| Market::Eip1559 { base: 10, tip: 1 }.with_floor(Floor { wei: 50, part }, cap).offer(cap);
+    assert_eq!(offer(Part::Tip, 60), Fees { max: 60, tip: Some(50) });
+    assert_eq!(offer(Part::Tip, 59), Fees { max: 21, tip: Some(1) });
+    assert_eq!(offer(Part::Base, 200), Fees { max: 101, tip: Some(1) });
+    assert_eq!(offer(Part::Total, 200), Fees { max: 60, tip: Some(40) });
+}
+
+#[test]
 fn offer_is_not_enough_if_the_cap_cuts_its_tip() {
     let market = Market::Eip1559 { base: 1, tip: 25 };
     assert!(!market.accepts(market.offer(24)));
@@ -266,11 +275,21 @@ fn errors_of_endpoints_are_told_apart() {
         code: Some(-32000),
         message: message.into(),
     };
+    let floor = |part| Cause::BelowFloor(Floor { wei: 25, part });
+    let refusal = Refusal::of(&["underpriced", "underpriced: tip needed 99", "underpriced: tip needed 25"].map(error));
+    assert_eq!(refusal.cause, floor(Part::Tip));
+    assert_eq!(refusal.with_earlier_version().cause, Cause::LowFee);
     for (message, cause) in [
         ("replacement transaction underpriced", Cause::LowFee),
         ("ReplacementNotAllowed", Cause::LowFee),
-        ("transaction gas price below minimum: gas tip cap 1, minimum needed 2", Cause::LowFee),
-        ("intrinsic gas too low", Cause::LowGas),
+        ("Gas price below configured minimum gas price", Cause::LowFee),
+        ("transaction gas price below minimum: gas tip cap 1, minimum needed 25", floor(Part::Tip)),
+        ("transaction underpriced: tip needed 25, tip permitted 1", floor(Part::Tip)),
+        ("transaction priority fee below minimum required priority fee 25", floor(Part::Tip)),
+        ("FeeTooLow, EffectivePriorityFeePerGas too low 1 < 25, BaseFee: 7", floor(Part::Tip)),
+        ("FeeTooLow, FeePerGas needs to be higher than 25 to be added", floor(Part::Total)),
+        ("max fee per gas less than block base fee: maxFeePerGas: 1 baseFee: 25", floor(Part::Base)),
+        ("intrinsic gas too low: gas 1, minimum needed 21000", Cause::LowGas),
         ("Intrinsic gas exceeds gas limit", Cause::LowGas),
         ("insufficient funds for gas * price + value", Cause::LowFunds),
         ("Upfront cost exceeds account balance", Cause::LowFunds),

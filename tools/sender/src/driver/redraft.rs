@@ -2,7 +2,7 @@
 
 use super::Driver;
 use crate::chain::{Estimate, View};
-use crate::fees::{GAS_MAX, gas_limit, price_cap};
+use crate::fees::{GAS_MAX, Market, gas_limit, price_cap};
 use crate::mark::Mark;
 use crate::payment::{Kind, Notice, Payment, Transfer};
 use crate::refusal::Cause;
@@ -25,16 +25,12 @@ impl Driver<'_> {
         let mark = owner.map(|payment| Mark::of(&payment.terms)).unwrap_or_default();
         let earlier_gas = slot.versions.iter().rfind(|version| version.payment == slot.owner).map(|v| v.draft.gas);
         let estimate = view.estimate(from, &transfer)?;
-        let refusal = slot.pace.refusal.as_ref();
-        if let Some(refusal) = refusal.filter(|refusal| !can_help(view, slot, refusal.cause, &estimate)) {
-            return Ok(Err(refusal.notice.clone()));
-        }
-        let gas = match estimate {
+        let gas = match &estimate {
             Estimate::Gas(gas) => {
-                gas_limit(&transfer, gas).saturating_add(mark.gas).min(GAS_MAX).max(earlier_gas.unwrap_or(0))
+                gas_limit(&transfer, *gas).saturating_add(mark.gas).min(GAS_MAX).max(earlier_gas.unwrap_or(0))
             }
             // The nonce must be used all the same. The cause may also be the earlier version in the endpoint's pool.
-            Estimate::Reverts(error) | Estimate::Unclear(error) => earlier_gas.ok_or(error)?,
+            Estimate::Reverts(error) | Estimate::Unclear(error) => earlier_gas.ok_or_else(|| error.clone())?,
         };
         let cap = match owner {
             Some(payment) if payment.terms.kind != Kind::Gas || !self.delays_a_payment(slot)? => {
@@ -42,13 +38,24 @@ impl Driver<'_> {
             }
             _ => price_cap(self.config.max_fee, gas),
         };
+
+        let refusal = slot.pace.refusal.as_ref();
+        let cause = refusal.map(|refusal| refusal.cause);
+        let market = match cause {
+            Some(Cause::BelowFloor(floor)) => view.market.with_floor(floor, cap),
+            _ => view.market,
+        };
+        if let Some(refusal) = refusal.filter(|refusal| !can_help(market, slot, refusal.cause, &estimate)) {
+            return Ok(Err(refusal.notice.clone()));
+        }
+
         // A filler races with the payment that it is to stop, and cannot wait for a refusal.
-        let is_steep = owner.is_none() || refusal.is_some_and(|refusal| refusal.cause == Cause::LowFee);
+        let is_steep = owner.is_none() || matches!(cause, Some(Cause::BelowFloor(_) | Cause::LowFee));
         let fees = match slot.signed().next() {
-            Some(earlier) if is_steep => view.market.steep_replacement(earlier.draft.fees, cap),
-            Some(earlier) => view.market.replacement(earlier.draft.fees, cap),
-            None if owner.is_some_and(|owner| owner.progress.needs_approval) => Some(view.market.generous_offer(cap)),
-            None => Some(view.market.offer(cap)),
+            Some(earlier) if is_steep => market.steep_replacement(earlier.draft.fees, cap),
+            Some(earlier) => market.replacement(earlier.draft.fees, cap),
+            None if owner.is_some_and(|owner| owner.progress.needs_approval) => Some(market.generous_offer(cap)),
+            None => Some(market.offer(cap)),
         };
         let Some(fees) = fees else { return Ok(Err(Notice::fee_cap())) };
         let draft = Draft { transfer, gas, fees: mark.apply(fees, cap), data_fee: 0 };
@@ -82,13 +89,13 @@ impl Driver<'_> {
 }
 
 /// Whether a new version could enter a pool that has not taken the newest one.
-fn can_help(view: &View, slot: &Slot, cause: Cause, estimate: &Estimate) -> bool {
+fn can_help(market: Market, slot: &Slot, cause: Cause, estimate: &Estimate) -> bool {
     let Some(Version { draft, .. }) = slot.wanted().next() else { return true };
     let lacks_gas = matches!(estimate, Estimate::Gas(needed) if draft.gas < *needed && *needed <= GAS_MAX);
-    let is_outdated = lacks_gas || !view.market.accepts(draft.fees);
+    let is_outdated = lacks_gas || !market.accepts(draft.fees);
     let refused_versions = slot.wanted().take_while(|version| !version.is_sent()).count();
     match cause {
-        Cause::LowFee => is_outdated || refused_versions < REFUSED_VERSIONS_MAX,
+        Cause::BelowFloor(_) | Cause::LowFee => is_outdated || refused_versions < REFUSED_VERSIONS_MAX,
         Cause::LowGas => lacks_gas,
         Cause::Other => is_outdated,
         Cause::LowFunds | Cause::Withheld => false,
