@@ -4,14 +4,14 @@ use super::{CALLS_MAX, Driver, STEP_TIME_MAX, UNMINED_MAX, is_due, waiting_notic
 use crate::chain::{Estimate, View};
 use crate::cluster::{Excess, PROVIDER_FAILED, PROVIDER_PAUSED, Prepared, Verdict};
 use crate::config::NATIVE_DECIMALS;
-use crate::fees::{GAS_MAX, gas_limit, generous_gas_limit};
+use crate::fees::{GAS_MAX, NEW_BALANCE_GAS, gas_limit, generous_gas_limit};
 use crate::mark::Mark;
 use crate::outbox::Queued;
-use crate::payment::{Asking, Ending, Kind, Notice, OwnIntent, Payment, State};
+use crate::payment::{Asking, Ending, Kind, Notice, OwnIntent, Payment, State, Transfer};
 use crate::series::NextRequest;
 use crate::slot::{Draft, Place, Signature, Slot, Version};
 use crate::text::Text;
-use alloy_primitives::{Address, U256};
+use alloy_primitives::{Address, U256, keccak256};
 use futures_util::future::join_all;
 use std::convert::identity;
 use std::time::Instant;
@@ -86,6 +86,24 @@ pub(super) fn already_requested(request: RequestId) -> Notice {
          been made. Check `tally request show {request}` and the chain before you pay under a new ID."
     );
     Notice::new("ALREADY_REQUESTED", detail)
+}
+
+/// The payee's balance may empty while approvers decide. What a new one costs depends on the chain and its fork, so this
+/// also estimates the transfer to an unused address.
+fn gas_for_approval(view: &View, payer: Address, transfer: &Transfer, estimate: u64) -> anyhow::Result<u64> {
+    let usual = generous_gas_limit(transfer, estimate);
+    // An account that has used a nonce exists for good.
+    if transfer.token.is_none() && view.counts(transfer.to.0)?.mined > 0 {
+        return Ok(usual);
+    }
+
+    let unused = Address::from_word(keccak256(format!("{} {}", transfer.to.0, view.final_block)));
+    Ok(match view.estimate(payer, &Transfer { to: Text(unused), ..*transfer })? {
+        Estimate::Gas(gas) => usual.max(gas_limit(transfer, gas)),
+        // Some tokens pay only listed holders.
+        Estimate::Reverts(_) => usual.saturating_add(NEW_BALANCE_GAS),
+        Estimate::Unclear(error) => return Err(error.into()),
+    })
 }
 
 impl Driver<'_> {
@@ -245,6 +263,11 @@ impl Driver<'_> {
         if payment.progress.has_lacked_budget && payment.terms.is_past_deadline() {
             return Ok(Plan::End(Notice::budget_deadline().ending(State::Refused)));
         }
+        view.resume();
+        if let Some(notice) = self.payment_mismatch(view, payment)? {
+            return Ok(Plan::Wait(notice));
+        }
+
         let config = self.config.clone();
         let path = payment.terms.from_path.clone().unwrap_or_else(|| config.path.clone());
         let approval_paths = match payment.terms.from_path {
@@ -382,7 +405,7 @@ impl Driver<'_> {
         let estimate = view.estimate(payer, &estimated)?;
         let gas = mark.gas.saturating_add(match estimate {
             Estimate::Gas(gas) if can_rise => gas_limit(&transfer, gas),
-            Estimate::Gas(gas) => generous_gas_limit(&transfer, gas),
+            Estimate::Gas(gas) => gas_for_approval(view, payer, &estimated, gas)?,
             Estimate::Reverts(_) | Estimate::Unclear(_) => TYPICAL_GAS,
         });
         let cap = self.price_cap(view, payment, &place, gas)?;

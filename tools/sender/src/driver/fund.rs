@@ -110,7 +110,8 @@ impl Driver<'_> {
             view.resume();
             slot.pace.notice = None;
             for token in version.draft.assets() {
-                let notice = self.provide(&slot, &version, token).or_else(|error| waiting_notice(error).map(Some))?;
+                let notice =
+                    self.provide(view, &slot, &version, token).or_else(|error| waiting_notice(error).map(Some))?;
                 // A notice that names an obstacle outranks the plain one.
                 if notice.is_some() && slot.pace.notice.as_ref().is_none_or(|first| *first == awaiting(None)) {
                     slot.pace.notice = notice;
@@ -129,6 +130,7 @@ impl Driver<'_> {
     /// Adds a funding in one asset if it is needed. Returns why the version cannot be broadcast yet.
     fn provide(
         &mut self,
+        view: &View,
         slot: &Slot,
         version: &Version,
         token: Option<Text<Address>>,
@@ -141,7 +143,7 @@ impl Driver<'_> {
             return Ok(Some(awaiting(Some(moving))));
         }
         let funded_at = all.iter().filter_map(|funding| funding.progress.block).max().unwrap_or(0);
-        let Some(held) = self.chain.final_funds(&slot.place, token, funded_at)? else {
+        let Some(held) = view.final_funds(&slot.place, token, funded_at)? else {
             return Ok(Some(awaiting(None)));
         };
         let cost = version.draft.cost(token);
