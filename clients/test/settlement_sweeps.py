@@ -13,6 +13,7 @@ from settlement import ETHER, FAUCET, GWEI, QUIRKY, TOKEN, USDC, Anvil, call_dat
 from settlement_send import SendTest, new_id, pay
 
 FILES = {"wallets.toml": '[[key]]\nname = "swept"\ntreasury = ["m", "m/0/0"]\nmax_index = 109\n'}
+FILES["wallets.toml"] += '[[key]]\nname = "swept-widely"\ntreasury = ["m"]\nmax_index = 299\n'
 RULES = """
 @id("unswept") forbid (principal, action == Action::"consolidate", resource == Key::"swept")
 when { context.tx.from_path == "m/0/10" };
@@ -63,6 +64,7 @@ class Sweeps(SendTest):
         done = self.sender.tally("sweep")
         self.assertEqual(states(done), dict.fromkeys(ids, "paid"))
         self.assertEqual((Decimal(plan["gas_funding"]) - Decimal(done["gas_funding"])) * ETHER, 2_000)
+        self.assertEqual(reasons(done, "dust")["m/0/3"], "DUST")
         self.assert_received(900, target)
         self.assertGreater(self.chain.balance(target), 0.99 * ETHER)
         # This much gas can be left over after a time of high fees.
@@ -157,6 +159,72 @@ class Sweeps(SendTest):
         with Agent(shared.programs, shared.profile, shared.folder, f'[send]\nconfig = "{self.sender.file}"\n'):
             cluster.wait_for("the sweep", lambda: self.chain.balance(address, USDC) == 0)
         self.assertEqual(set(self.sender.payments()), {"gas:m.0.18:0", "sweep:m.0.18:0"})
+
+    def test_a_token_that_is_blocked_or_unreadable_keeps_only_its_gas(self) -> None:
+        blocked, unreadable = self.deposit(103), self.deposit(104)
+        for address in (blocked, unreadable):
+            self.chain.transact(to=address, value=hex(ETHER))
+
+        def block(params: list[Any]) -> None:
+            if params[0]["to"] == USDC:
+                raise RpcError(3, "execution reverted")
+
+        proxy, hidden = self.proxy(), call_data("balanceOf(address)", unreadable)
+        proxy.before["eth_estimateGas"] = block
+        proxy.rewrite["eth_call"] = lambda params, result: "0x" if params[0]["data"] == hidden else result
+        report = self.sender.tally("sweep", 1)
+        self.assertEqual(reasons(report, "failed"), {"m/0/103": "WOULD_REVERT"})
+        self.assertEqual(reasons(report, "waiting")["m/0/104"], "RPC_FAILED")
+        for address in (blocked, unreadable):
+            self.assertEqual(self.chain.balance(address) // (ETHER // 100), 1)
+
+    def test_wrong_or_unknown_decimals_stop_only_their_token_and_missing_ones_warn(self) -> None:
+        def decimals(params: list[Any], result: str) -> str:
+            if params[0]["data"] != call_data("decimals()"):
+                return result
+            if isinstance(answer, RpcError):
+                raise answer
+            return answer
+
+        answer: str | RpcError = f"0x{2:064x}"
+        proxy = self.proxy()
+        proxy.rewrite["eth_call"] = decimals
+        self.deposit(105, 1)
+        self.assertEqual(reasons(self.sender.tally("sweep", 5), "waiting"), {"m/0/105": "DECIMALS_MISMATCH"})
+        payment = new_id()
+        self.sender.add(payment)
+        with self.sender.start() as program:
+            self.sender.wait_for(program, payment, state="queued", reason="DECIMALS_MISMATCH")
+            self.assert_ends(pay(new_id(), "0.001", asset="ETH"), 0, "paid")
+            answer = RpcError(-32001, "something went wrong")
+            self.sender.wait_for(program, payment, state="queued", reason="RPC_FAILED")
+            answer = RpcError(3, "execution reverted")
+            self.sender.wait_for(program, payment, state="paid")
+        self.assertEqual(program.errors.read_text().count("has no `decimals()`"), 1)
+
+    @settlement.long_run
+    def test_hundreds_of_sweeps_are_mined_while_nothing_becomes_final(self) -> None:
+        def count(state: str) -> int:
+            return sum(step["kind"] == "sweep" and step["state"] == state for step in self.sender.payments().values())
+
+        self.use_key("swept-widely", sweep=SWEEP | {"every": "1h"}, confirmations=None)
+        for index in range(300):
+            self.deposit(index)
+        final = self.chain.rpc("eth_getBlockByNumber", "latest", False)
+        proxy = self.proxy()
+        proxy.rewrite["eth_getBlockByNumber"] = lambda params, block: final if params[0] == "finalized" else block
+        with self.sender.start() as program:
+            program.wait_for("the mined sweeps", lambda: count("mined") == 300)
+        self.assertIn("AWAITING_TURN", program.errors.read_text())
+
+        proxy.calls.clear()
+        self.sender.crash(pay(new_id()), "broadcast.after")
+        self.assertLess(proxy.calls["eth_getTransactionCount"], 300, "a withdrawal waits for a reading of every sweep")
+
+        proxy.rewrite.clear()
+        self.chain.finalise()
+        self.assertEqual(self.sender.tally("run --until-idle"), {"states": {"paid": 601}})
+        self.assert_received(39_999, self.address)
 
     @settlement.long_run
     def test_gas_outbids_the_cap_only_for_a_payment_behind_it(self) -> None:

@@ -137,6 +137,7 @@ pub(crate) struct Pace {
     pub(crate) replace_at: Option<Instant>,
     pub(crate) sign_at: Option<Instant>,
     pub(crate) last_broadcast: Option<Instant>,
+    pub(crate) last_turn: Option<Instant>,
     /// Why there is no newer signed version.
     pub(crate) notice: Option<Notice>,
     /// Why the last broadcast has brought the newest version into no pool.
@@ -145,6 +146,12 @@ pub(crate) struct Pace {
     pub(crate) waits_for: Option<u64>,
     /// Whether a slot that gets funding has been seen with all that it needs.
     pub(crate) has_funds: bool,
+}
+
+impl Pace {
+    pub(crate) fn is_held_up(&self) -> bool {
+        self.notice.is_some() || self.refusal.is_some()
+    }
 }
 
 /// How a nonce was used in a final block.

@@ -51,8 +51,7 @@ impl Driver<'_> {
                     self.renew(view, slot)?;
                 }
                 let is_moving = |slot: &Slot| {
-                    let is_held_up = slot.pace.notice.is_some() || slot.pace.refusal.is_some();
-                    !is_held_up && (slot.wanted().next().is_some() || slot.pace.sign_at.is_none())
+                    !slot.pace.is_held_up() && (slot.wanted().next().is_some() || slot.pace.sign_at.is_none())
                 };
                 frontier += u64::from(frontier == nonce && self.slots.get(&key).is_some_and(is_moving));
             }

@@ -30,8 +30,9 @@ use tokio::sync::watch;
 /// The most steps on their way into a block. Each costs every pass two calls, and gas must leave nonces for withdrawals.
 const PENDING_MAX: usize = UNMINED_MAX as usize / 2;
 
-/// The most steps including sweeps that are stuck, or mined and not final. On Ethereum this is 1,000 an hour.
-const OPEN_MAX: usize = 256;
+/// The most sweeps that are stuck, or mined and not final. It is more than Ethereum mines of them before the first is
+/// final, and bounds the memory and the work after finality has stalled.
+const WAITING_MAX: usize = 4_096;
 
 /// How many steps are in progress.
 #[derive(PartialEq)]
@@ -77,23 +78,31 @@ pub(super) fn forever(settings: &Live<Settings>, stop: &watch::Receiver<()>, log
     while sweeper.pause() {
         sweeper.driver.adopt(&settings.get());
         let config = sweeper.driver.config.clone();
-        let Some(sweep) = &config.sweep else { continue };
+        let Some(sweep) = &config.sweep else {
+            settings.get().observed.record_sweeps(Default::default());
+            continue;
+        };
         let is_current = || Arc::ptr_eq(&config, &settings.get().config);
         let started = Instant::now();
         let warned_before = std::mem::take(&mut warned);
-        let mut warn = |warning: String| {
-            if warned.insert(warning.clone()) && !warned_before.contains(&warning) {
-                log(&warning);
+        let mut warn = |subject: String, line: String| {
+            if warned.insert(subject.clone()) && !warned_before.contains(&subject) {
+                log(&line);
             }
         };
         let mut round = || {
             let digest = runtime.block_on(active_bundle(&sweeper.driver.cluster.client))?;
             let kept = cached.take().filter(|scope| scope.digest == digest && Arc::ptr_eq(&scope.config, &config));
             let scope = cached.insert(kept.map_or_else(|| Scope::load(&sweeper.driver), Ok)?);
+            if let Some(wei) = sweeper.gas_tank() {
+                settings.get().observed.record_gas_tank(wei);
+            }
             sweeper.scan(scope)?;
             while sweeper.pause() && is_current() {
                 let load = sweeper.advance(scope)?;
-                std::mem::take(&mut sweeper.report).warnings().for_each(&mut warn);
+                sweeper.report.steps.clear();
+                sweeper.report.warnings().into_iter().for_each(|(subject, line)| warn(subject, line));
+                settings.get().observed.record_sweeps(sweeper.report.addresses_by_reason());
                 // Every address has had its turn. The next round takes over those that are in progress.
                 if load != Load::Full && started.elapsed() >= sweep.every {
                     break;
@@ -102,7 +111,8 @@ pub(super) fn forever(settings: &Live<Settings>, stop: &watch::Receiver<()>, log
             anyhow::Ok(())
         };
         if let Err(error) = round() {
-            warn(format!("nothing is swept: {error:#}"));
+            settings.get().observed.record_sweeps([("ROUND_FAILED".to_owned(), 1)].into());
+            warn(format!("{error:#}"), format!("nothing is swept: {error:#}"));
             while started.elapsed() < sweep.every && is_current() && sweeper.pause() {}
         }
     }
@@ -127,6 +137,13 @@ impl<'a> Sweeper<'a> {
         self.is_running()
     }
 
+    /// The coin that pays for gas. It is only a metric, and the round's own calls report a failure.
+    fn gas_tank(&mut self) -> Option<u128> {
+        let tank = self.driver.address(&self.driver.config.path.clone()).ok()?;
+        let wei = self.driver.chain.view().ok()?.balance(tank, None).ok()??;
+        Some(wei.saturating_to())
+    }
+
     fn whole_round(&mut self, scope: &Scope) -> anyhow::Result<()> {
         self.scan(scope)?;
         while self.advance(scope)? != Load::Idle && !self.report.is_dry_run && self.pause() {}
@@ -138,22 +155,28 @@ impl<'a> Sweeper<'a> {
         self.jobs.clear();
         self.report.obstacles.clear();
         self.report.addresses = scope.deposits.len();
-        let view = self.driver.chain.view()?;
-        for part in scope.deposits.chunks(ADDRESSES_AT_ONCE).take_while(|_| self.stop.has_changed().is_ok()) {
-            let owners: Vec<_> = part.iter().map(|deposit| deposit.address).collect();
-            let mut found = HashSet::new();
-            for (asset, threshold) in &scope.thresholds {
+        let chain = self.driver.chain.clone();
+        let view = chain.view()?;
+        let mut found = HashSet::new();
+        for (asset, threshold) in &scope.thresholds {
+            // With wrong decimals the threshold means nothing. The planner repeats the check, and gives the reason.
+            let is_mismatched = matches!(self.driver.asset_mismatch(&view, asset), Ok(Some(_)));
+            let threshold = U256::from(if is_mismatched { 1 } else { *threshold });
+            for part in scope.deposits.chunks(ADDRESSES_AT_ONCE).take_while(|_| self.stop.has_changed().is_ok()) {
+                let owners: Vec<_> = part.iter().map(|deposit| deposit.address).collect();
                 // One broken token or failed call must not hide the other balances.
                 let balances = view.balances(&owners, asset.token).unwrap_or_else(|error| {
                     let detail = format!("Cannot read {} at {} addresses from here: {error}", asset.symbol, part.len());
                     self.report.obstacles.extend(part.first().cloned().zip(Some(Notice::new("RPC_FAILED", detail))));
                     Vec::new()
                 });
-                let reached = owners.iter().zip(balances).filter(|(_, units)| *units >= U256::from(*threshold));
+                let reached = owners.iter().zip(balances).filter(|(_, units)| *units >= threshold);
                 found.extend(reached.map(|(owner, _)| *owner));
             }
-            self.jobs.extend(part.iter().filter(|one| found.contains(&one.address)).map(|one| (one.clone(), None)));
+            view.resume();
         }
+        let deposits = scope.deposits.iter().filter(|deposit| found.contains(&deposit.address));
+        self.jobs.extend(deposits.map(|deposit| (deposit.clone(), None)));
         Ok(())
     }
 
@@ -172,9 +195,11 @@ impl<'a> Sweeper<'a> {
             self.report.obstacles.extend(notice.map(|notice| (deposit.clone(), notice)));
         }
         let pending = open.iter().filter(|step| step.progress.state != State::Mined && !is_stuck_sweep(step)).count();
-        let mut room = PENDING_MAX.saturating_sub(pending).min(OPEN_MAX.saturating_sub(open.len()));
+        let mut room = PENDING_MAX.saturating_sub(pending).min(WAITING_MAX.saturating_sub(open.len() - pending));
+        self.report.awaiting_turn = 0;
         for (deposit, last) in std::mem::take(&mut self.jobs) {
             if (room == 0 && !self.report.is_dry_run) || busy.contains_key(&deposit.path) || !self.is_running() {
+                self.report.awaiting_turn += u64::from(!busy.contains_key(&deposit.path));
                 self.jobs.push((deposit, last));
             } else if let Some(id) = self.step(scope, &deposit, last)? {
                 room -= 1;
@@ -191,7 +216,13 @@ impl<'a> Sweeper<'a> {
     /// Adds the address's next step, and returns its ID. Without one, the address is done for this round.
     fn step(&mut self, scope: &Scope, deposit: &Deposit, last: Option<String>) -> anyhow::Result<Option<String>> {
         let last = last.map_or(Ok(None), |id| self.driver.outbox.find(&id))?;
-        let mut planner = Planner { driver: &mut self.driver, scope, sightings: &mut self.sightings, steps: vec![] };
+        let mut planner = Planner {
+            driver: &mut self.driver,
+            scope,
+            sightings: &mut self.sightings,
+            steps: vec![],
+            obstacles: vec![],
+        };
         let obstacle = match last.filter(|last| last.progress.state == State::Refused) {
             Some(refused) => refused.progress.notice,
             None => planner.address(deposit).err().map(waiting_notice).transpose()?,
@@ -206,8 +237,9 @@ impl<'a> Sweeper<'a> {
             return Ok(Some(id));
         }
         self.report.steps.extend(steps);
-        let obstacle = obstacle.map(|notice| Notice::new(&notice.reason, notice.detail.replace(NEW_ID_ADVICE, "")));
-        self.report.obstacles.extend(obstacle.map(|notice| (deposit.clone(), notice)));
+        for Notice { reason, detail } in planner.obstacles.into_iter().chain(obstacle) {
+            self.report.obstacles.push((deposit.clone(), Notice { reason, detail: detail.replace(NEW_ID_ADVICE, "") }));
+        }
         Ok(None)
     }
 }

@@ -1,10 +1,11 @@
 //! Plans the steps that empty one deposit address. It changes nothing.
 
+use super::report::{DUST, NOT_FINAL};
 use super::scope::{Deposit, Scope};
 use crate::assets::{Asset, active_bundle};
 use crate::chain::{Estimate, Sightings, View};
 use crate::cluster::Verdict;
-use crate::driver::{Driver, Plan};
+use crate::driver::{Driver, Plan, waiting_notice};
 use crate::fees::{GAS_MAX, gas_limit};
 use crate::mark::Mark;
 use crate::payment::{Kind, Notice, Payment, State, Terms, Transfer};
@@ -30,12 +31,16 @@ pub(super) struct Planner<'a, 'd> {
     pub(super) scope: &'a Scope,
     pub(super) sightings: &'a mut Sightings,
     pub(super) steps: Vec<Step>,
+    /// The reasons that concern only one asset.
+    pub(super) obstacles: Vec<Notice>,
 }
 
 /// The address as it will be after the steps so far.
 struct Account {
     place: Place,
     coin: u128,
+    /// The part of `coin` that is not swept, because it is gas.
+    gas: u128,
 }
 
 /// The ID names no asset, so that each nonce is funded once, whichever tokens arrive.
@@ -69,15 +74,20 @@ impl Planner<'_, '_> {
         let coin = view.balance(*address, None)?.unwrap_or_default().saturating_to();
         let was_funded = nonce > 0 || self.driver.outbox.find(&id("gas", path, nonce))?.is_some();
         let may_be_leftover = was_funded && coin <= self.scope.config.max_fee;
-        let mut account = Account { place: place.clone(), coin };
-        let mut outcome = Ok(());
+        let mut account = Account { place: place.clone(), coin, gas: if may_be_leftover { coin } else { 0 } };
         for (asset, threshold) in &self.scope.thresholds {
-            // A token that stays does not hold up the others, but may still need the coin.
-            if asset.token.is_some() || (outcome.is_ok() && !may_be_leftover) {
-                outcome = outcome.and(self.sweep(&view, &place, &mut account, asset, *threshold));
+            // Such a token follows soon, and the gas that would be kept for it would stay for good.
+            if asset.token.is_none() && self.obstacles.iter().any(|notice| notice.reason == NOT_FINAL) {
+                continue;
+            }
+            view.resume();
+            if let Err(error) = self.sweep(&view, &place, &mut account, asset, *threshold) {
+                let Notice { reason, detail } = waiting_notice(error)?;
+                self.obstacles.push(Notice { reason, detail: format!("{}: {detail}", asset.symbol) });
+                account.gas = self.scope.config.max_fee;
             }
         }
-        outcome
+        Ok(())
     }
 
     fn sweep(
@@ -90,9 +100,19 @@ impl Planner<'_, '_> {
     ) -> anyhow::Result<()> {
         let config = &self.scope.config;
         let units: u128 = view.balance(now.from.0, asset.token)?.unwrap_or_default().saturating_to();
+        if units > 0
+            && let Some(notice) = self.driver.asset_mismatch(view, asset)?
+        {
+            return Err(notice.into());
+        }
         if units < threshold {
             return Ok(());
         }
+        let available = if asset.token.is_none() { account.coin.min(units).saturating_sub(account.gas) } else { units };
+        if available < threshold {
+            return stays(DUST, "The balance stays as gas for tokens.");
+        }
+
         let mut terms = Terms {
             id: id("sweep", &now.path, account.place.nonce),
             kind: Kind::Sweep,
@@ -106,14 +126,11 @@ impl Planner<'_, '_> {
         let transfer = Transfer { token: asset.token, units, to: terms.to };
         let gas = match view.estimate(now.from.0, &transfer)? {
             Estimate::Gas(gas) => gas_limit(&transfer, gas).saturating_add(Mark::of(&terms).gas),
-            Estimate::Reverts(error) => return stays("WOULD_REVERT", format!("{}: {}", asset.symbol, error.message)),
+            Estimate::Reverts(error) => return stays("WOULD_REVERT", error.message),
             Estimate::Unclear(error) => return Err(error.into()),
         };
         if gas > GAS_MAX || view.returns_false(now.from.0, &transfer)? {
-            return stays(
-                "WOULD_REVERT",
-                format!("{}: the transfer returns false, or needs too much gas", asset.symbol),
-            );
+            return stays("WOULD_REVERT", "the transfer returns false, or needs too much gas");
         }
         let cap = terms.price_cap(config.max_fee, gas);
         let draft = Draft { transfer, gas, fees: view.market.offer(cap), data_fee: 0 };
@@ -121,17 +138,16 @@ impl Planner<'_, '_> {
         let price = cap.min(draft.fees.max.saturating_mul(RESERVE_PERCENT) / 100);
         let reserve = (price * u128::from(gas)).saturating_add(draft.data_fee.saturating_mul(RESERVE_PERCENT) / 100);
         let kept = if asset.token.is_none() { reserve } else { 0 };
-        let available = if asset.token.is_none() { account.coin.min(units) } else { units };
         let minimum = threshold.max(kept.saturating_mul(COIN_WORTH_FACTOR));
         if available < minimum {
-            return Ok(());
+            return stays(DUST, "The balance is not worth its fee.");
         }
         if !view.market.accepts(draft.fees) {
             return stays("FEE_CAP", "Fees are above `max_gas_price` or `max_fee`.");
         }
         let token = asset.token.map(|token| token.0);
-        let Some(units) = self.driver.chain.final_units(now, token, minimum, self.sightings)? else {
-            return stays("NOT_FINAL", "Not every endpoint shows the balance as final yet.");
+        let Some(units) = view.final_units(now, token, minimum, self.sightings)? else {
+            return stays(NOT_FINAL, "Too few endpoints show the balance as final yet.");
         };
         draft.transfer.units = units.min(available) - kept;
         terms.amount = format_trimmed(draft.transfer.units, asset.decimals.into());

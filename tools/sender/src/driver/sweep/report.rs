@@ -5,9 +5,11 @@ use super::plan::Step;
 use super::scope::Deposit;
 use crate::cluster::{PROVIDER_FAILED, PROVIDER_PAUSED};
 use crate::config::NATIVE_DECIMALS;
+use crate::driver::decimals::DECIMALS_MISMATCH;
 use crate::outbox::Outbox;
 use crate::payment::{Kind, Notice, State};
 use serde_json::json;
+use std::collections::{BTreeMap, HashSet};
 use tally_cli_support::output::CommandOutput;
 use tally_client::Exit;
 use tally_domain::decimal::format_trimmed;
@@ -15,11 +17,19 @@ use tally_domain::decimal::format_trimmed;
 /// The address has a step in the outbox that cannot proceed now.
 pub(super) const STEP_DELAYED: &str = "STEP_DELAYED";
 
+pub(super) const NOT_FINAL: &str = "NOT_FINAL";
+
+/// Coin that has reached its threshold, and is left on purpose.
+pub(super) const DUST: &str = "DUST";
+
+const AWAITING_TURN: &str = "AWAITING_TURN";
+
 /// Whether a later round can succeed without a person's attention to the address.
 fn may_pass(Notice { reason, .. }: &Notice) -> bool {
-    let of_chain = ["NOT_FINAL", "FEE_CAP", "INSUFFICIENT_FUNDS", "PATH_BUSY", "RPC_FAILED", STEP_DELAYED];
-    let of_cluster = ["VELOCITY_LIMIT", "FROZEN", "BUNDLE_CHANGED", "NODES_UNAVAILABLE"];
-    of_chain.iter().chain(&of_cluster).chain(&[PROVIDER_FAILED, PROVIDER_PAUSED]).any(|passing| passing == reason)
+    let of_chain = [NOT_FINAL, DUST, "FEE_CAP", "INSUFFICIENT_FUNDS", "PATH_BUSY", STEP_DELAYED];
+    let of_cluster = ["VELOCITY_LIMIT", "FROZEN", "BUNDLE_CHANGED", "NODES_UNAVAILABLE", DECIMALS_MISMATCH];
+    let of_others = ["RPC_FAILED", "ENDPOINT_BEHIND", "ENDPOINTS_DISAGREE", PROVIDER_FAILED, PROVIDER_PAUSED];
+    of_chain.iter().chain(&of_cluster).chain(&of_others).any(|passing| passing == reason)
 }
 
 fn line((deposit, notice): &(Deposit, Notice)) -> String {
@@ -33,16 +43,39 @@ pub(crate) struct Report {
     pub(super) addresses: usize,
     pub(super) steps: Vec<Step>,
     pub(super) obstacles: Vec<(Deposit, Notice)>,
+    /// How many addresses wait because too many steps are open.
+    pub(super) awaiting_turn: u64,
 }
 
 impl Report {
-    /// A passing cause can concern thousands of addresses, so its warning names none.
-    pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
-        let notable = self.obstacles.iter().filter(|(_, notice)| notice.reason != "NOT_FINAL");
-        notable.map(|obstacle @ (_, notice)| match may_pass(notice) {
-            true => format!("sweeps wait ({}); `tally send sweep --dry-run` lists them", notice.reason),
-            false => line(obstacle),
-        })
+    /// The lines for the log, by their subject. A passing cause can concern thousands of addresses, and gets one line.
+    pub(super) fn warnings(&self) -> BTreeMap<String, String> {
+        let mut lines = BTreeMap::new();
+        for obstacle @ (_, notice) in &self.obstacles {
+            if may_pass(notice) {
+                let advice = "`tally send sweep --dry-run` lists them";
+                let summary = || format!("sweeps wait ({}); {advice}. For example, {}", notice.reason, line(obstacle));
+                lines.entry(notice.reason.clone()).or_insert_with(summary);
+            } else {
+                lines.insert(line(obstacle), line(obstacle));
+            }
+        }
+        lines.extend(self.backlog().map(|line| (AWAITING_TURN.to_owned(), line)));
+        lines
+    }
+
+    fn backlog(&self) -> Option<String> {
+        let count = self.awaiting_turn;
+        (count > 0).then(|| format!("sweeps wait ({AWAITING_TURN}): {count} addresses are behind the open steps"))
+    }
+
+    pub(super) fn addresses_by_reason(&self) -> BTreeMap<String, u64> {
+        let distinct: HashSet<_> = self.obstacles.iter().map(|(at, notice)| (at.address, &notice.reason)).collect();
+        let mut counts = BTreeMap::from([(AWAITING_TURN.to_owned(), self.awaiting_turn)]);
+        for (_, reason) in distinct {
+            *counts.entry(reason.clone()).or_default() += 1;
+        }
+        counts
     }
 
     pub(crate) fn output(&self, outbox: &Outbox) -> anyhow::Result<CommandOutput> {
@@ -66,18 +99,21 @@ impl Report {
                 "state": state, "transaction": progress.and_then(|progress| progress.transaction),
             }));
         }
-        let [waiting, failed] = [true, false].map(|passes| {
-            let obstacles = self.obstacles.iter().filter(|(_, notice)| may_pass(notice) == passes);
+        let list = |is_listed: fn(&Notice) -> bool| {
+            let obstacles = self.obstacles.iter().filter(|(_, notice)| is_listed(notice));
             Vec::from_iter(obstacles.map(|(Deposit { path, address }, Notice { reason, detail })| {
                 json!({ "path": path, "address": address.to_string(), "reason": reason, "detail": detail })
             }))
-        });
+        };
+        let dust = list(|notice| notice.reason == DUST);
+        let waiting = list(|notice| may_pass(notice) && notice.reason != DUST);
+        let failed = list(|notice| !may_pass(notice));
         let max_fees = coins(charged.iter().map(|step| step.max_fee).fold(0, u128::saturating_add));
         let gas = charged.iter().filter(|step| step.payment.terms.kind == Kind::Gas);
         let gas = coins(gas.map(|step| step.payment.transfer.units).fold(0, u128::saturating_add));
         let verb = if self.is_dry_run { "to sweep" } else { "swept" };
         let counts = format!("{swept} {verb}, {} waiting, {} failed", waiting.len(), failed.len());
-        lines.extend(self.obstacles.iter().map(line));
+        lines.extend(self.obstacles.iter().map(line).chain(self.backlog()));
         lines.push(format!("{} addresses read: {counts}", self.addresses));
         lines.push(format!("in the native coin, fees are at most {max_fees}, and gas funding is {gas}"));
         if self.is_dry_run && swept > 1 {
@@ -89,6 +125,7 @@ impl Report {
         let document = json!({
             "dry_run": self.is_dry_run, "addresses": self.addresses, "max_fees": max_fees, "gas_funding": gas,
             "steps": steps, "waiting": waiting, "failed": failed, "cut_short": self.is_cut_short,
+            "dust": dust, "awaiting_turn": self.awaiting_turn,
         });
         Ok(CommandOutput::with_exit(exit, lines.join("\n"), document))
     }
