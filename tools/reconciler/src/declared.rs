@@ -13,7 +13,7 @@ pub(crate) struct Plan {
     pub(crate) keys: Vec<KeyOnChain>,
     /// The declared paths that cannot be watched.
     pub(crate) doubts: Vec<Doubt>,
-    /// The default paths and the excluded ones.
+    /// The default paths, the excluded ones, and the deposit paths that give no events.
     pub(crate) unwatched: Vec<Unwatched>,
 }
 
@@ -54,6 +54,7 @@ impl Plan {
                 plan.unwatched.push(Unwatched { subject, detail: detail.into() });
             }
             plan.doubts.extend(undeclared_deposits(chain, &key, &deposit_paths));
+            plan.unwatched.extend(unreported_deposits(chain, &key, &deposit_paths));
             key.deposits = intersect(&intersect(&deposit_paths, &key.deposits), &key.paths);
             plan.keys.push(key);
         }
@@ -77,6 +78,14 @@ fn undeclared_deposits(chain: &str, key: &KeyOnChain, declared: &[PathRange]) ->
     let detail =
         format!("none are reported at {paths}; declare them as deposit paths in wallets.toml, or correct `deposits`");
     (!paths.is_empty()).then(|| Doubt { subject: format!("{chain} deposits of key {}", key.name), detail })
+}
+
+/// The sender sweeps every declared deposit path, so money at these would move on without a credit.
+fn unreported_deposits(chain: &str, key: &KeyOnChain, declared: &[PathRange]) -> Option<Unwatched> {
+    let paths = list(&subtract(&intersect(declared, &key.paths), &key.deposits));
+    let subject = format!("{chain} deposits of key {}", key.name);
+    let detail = format!("the declared deposit paths {paths} give no events; add those of customers to `deposits`");
+    (!key.deposits.is_empty() && !paths.is_empty()).then_some(Unwatched { subject, detail })
 }
 
 fn intersect(ranges: &[PathRange], others: &[PathRange]) -> Vec<PathRange> {
@@ -145,6 +154,19 @@ mod tests {
             assert_eq!(plan.doubts.is_empty(), missing.is_none());
             assert!(missing.is_none_or(|paths| plan.doubts[0].detail.contains(paths)), "{:?}", plan.doubts);
         }
+    }
+
+    #[test]
+    fn deposit_paths_without_events_are_named_if_the_key_has_deposits() {
+        let unwatched = |deposits: &[&str]| {
+            let mut key = plan(&["m"], &[], &[], 0).keys.remove(0);
+            key.deposits = deposits.iter().map(|text| PathRange::from_pattern(text, INDEX_MAX).unwrap()).collect();
+            let declared = |_: &KeyName| Some(DeclaredPaths { patterns: vec!["m/0/*".into()], max_index: 99 });
+            Plan::new("eip155:1", &[key], &[], declared, |_, _| true).unwrap().unwatched
+        };
+        assert!(unwatched(&["m/0/0-49"])[0].detail.contains("paths m/0/50-99 give no events"));
+        assert_eq!(unwatched(&["m/0/*"]), []);
+        assert_eq!(unwatched(&[]), []);
     }
 
     #[test]
