@@ -42,6 +42,7 @@ FILES = {
     "deploy/systemd/agent.toml": f"{DOC}/examples/agent.toml",
     "tools/agent/openapi.json": "usr/share/tigertally/openapi.json",
     "deploy/alerts.yml": f"{DOC}/examples/alerts.yml",
+    "deploy/alerts-payments.yml": f"{DOC}/examples/alerts-payments.yml",
     "deploy/grafana/tally.json": f"{DOC}/examples/grafana.json",
     "deploy/deb/postinst": "DEBIAN/postinst",
     "deploy/deb/prerm": "DEBIAN/prerm",

@@ -34,6 +34,7 @@ class Ledger(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), _Handler)
         self.posts: list[tuple[str, dict[str, str]]] = []
         self.answer: Callable[[], int] = lambda: 204
+        self.retry_after: str | None = None
         self._secret_file = reconciler.folder / f"{name}.secret"
         self._secret_file.touch(0o600)
         self.secret = ""
@@ -79,4 +80,6 @@ class _Handler(BaseHTTPRequestHandler):
             if len(body := self.rfile.read(length)) == length:
                 self.server.posts.append((body.decode(), dict(self.headers)))
                 self.send_response_only(self.server.answer())
+                if self.server.retry_after:
+                    self.send_header("Retry-After", self.server.retry_after)
                 self.end_headers()

@@ -4,7 +4,7 @@ use crate::settings::Settings;
 use crate::vault;
 use std::sync::Arc;
 use tally_client::ClientError;
-use tally_monitor::{Fault, Monitor, Probe, Response, Unready, Vitals, check_cluster};
+use tally_monitor::{Fault, Gauges, Monitor, Probe, Response, Unready, Vitals, check_cluster};
 use tally_reload::Status;
 
 pub async fn respond(settings: Arc<Settings>, monitor: &Monitor, reloads: &Status, probe: Probe) -> Response {
@@ -14,7 +14,7 @@ pub async fn respond(settings: Arc<Settings>, monitor: &Monitor, reloads: &Statu
         reload_failures: reloads.failures(),
         is_current: reloads.is_current(),
     };
-    monitor.respond(probe, Box::pin(check_domains(&settings)), vitals).await
+    monitor.respond(probe, Box::pin(check_domains(&settings)), vitals, async { Gauges::default() }).await
 }
 
 async fn check_domains(Settings { config, client, .. }: &Settings) -> Result<(), Fault> {

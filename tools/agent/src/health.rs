@@ -4,7 +4,7 @@ use crate::Agent;
 use crate::http::Response;
 use http::StatusCode;
 use std::sync::Arc;
-use tally_monitor::{Fault, Probe, Unready, Vitals, check_cluster};
+use tally_monitor::{Fault, Gauges, Probe, Unready, Vitals, check_cluster};
 
 pub(crate) async fn respond(agent: Arc<Agent>, probe: Probe) -> Response {
     let sender_expiry = agent.sender.as_ref().and_then(|sender| sender.signer().0.certificate_expiry());
@@ -14,7 +14,8 @@ pub(crate) async fn respond(agent: Arc<Agent>, probe: Probe) -> Response {
         reload_failures: agent.reloads.failures(),
         is_current: agent.reloads.is_current(),
     };
-    agent.monitor.respond(probe, Box::pin(agent.check_keys()), vitals).await
+    let gauges = async { if let Some(sender) = &agent.sender { sender.gauges().await } else { Gauges::default() } };
+    agent.monitor.respond(probe, Box::pin(agent.check_keys()), vitals, gauges).await
 }
 
 impl Agent {

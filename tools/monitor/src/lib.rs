@@ -5,12 +5,14 @@
 //!
 //! Does not: send an intent, or authenticate a caller. No response names a key, a client or a node.
 
+mod gauges;
 mod listener;
 pub mod log;
 mod metrics;
 mod readiness;
 
-pub use listener::{serve, serve_calls};
+pub use gauges::{Gauges, Metric};
+pub use listener::{bind, serve, serve_calls};
 pub use metrics::Vitals;
 pub use readiness::{Fault, Unready, check_cluster};
 
@@ -106,19 +108,21 @@ impl Monitor {
         last.verdict.as_ref().copied().map_err(|fault| fault.reason)
     }
 
-    /// Answers a probe. `check` is used as in [`Self::readiness`].
+    /// Answers a probe. `check` is used as in [`Self::readiness`]. Only a call for the metrics awaits `gauges`.
     pub async fn respond(
         &self,
         probe: Probe,
         check: impl Future<Output = Result<(), Fault>>,
         vitals: Vitals,
+        gauges: impl Future<Output = Gauges>,
     ) -> Response {
         if probe == Probe::Liveness {
             return response(StatusCode::OK, TEXT, "alive\n".into());
         }
         match (probe, self.readiness(check).await) {
             (Probe::Metrics, verdict) => {
-                response(StatusCode::OK, OPEN_METRICS, self.calls.encode(self.program, verdict.is_ok(), &vitals).into())
+                let text = self.calls.encode(self.program, verdict.is_ok(), &vitals, gauges.await);
+                response(StatusCode::OK, OPEN_METRICS, text.into())
             }
             (_, Ok(())) => response(StatusCode::OK, TEXT, "ready\n".into()),
             (_, Err(reason)) => {

@@ -10,6 +10,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use std::convert::Infallible;
 use std::future::ready;
+use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
@@ -29,6 +30,15 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The pause after `accept` has failed, as it does when file descriptors have run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Opens the listener of the setting `monitor_listen`, if that is given, and logs its address.
+pub async fn bind(address: Option<SocketAddr>, log: impl Fn(&str)) -> Result<Option<TcpListener>, String> {
+    let Some(address) = address else { return Ok(None) };
+    let advice = |error: std::io::Error| format!("cannot listen on {address}: {error}; check `monitor_listen`");
+    let listener = TcpListener::bind(address).await.map_err(advice)?;
+    log(&format!("monitoring on {}", listener.local_addr().map_err(advice)?));
+    Ok(Some(listener))
+}
 
 /// Answers probes until the future is dropped.
 pub async fn serve<Answer: Future<Output = Response>>(listener: TcpListener, respond: impl Fn(Probe) -> Answer) {

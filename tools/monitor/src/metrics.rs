@@ -1,12 +1,11 @@
-//! The metrics. Each label is a constant or an HTTP status, so no caller can add a series.
+//! The metrics of all programs. Each label is a constant or an HTTP status, so no caller can add a series.
 
-use crate::log;
+use crate::{Gauges, log};
 use http::StatusCode;
 use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::histogram::Histogram;
-use prometheus_client::registry::Registry;
 use std::time::Duration;
 use tally_domain::UnixMillis;
 
@@ -45,7 +44,7 @@ impl Calls {
     }
 
     /// Returns all metrics of the program, as text.
-    pub(crate) fn encode(&self, program: &str, is_ready: bool, vitals: &Vitals) -> String {
+    pub(crate) fn encode(&self, program: &str, is_ready: bool, vitals: &Vitals, gauges: Gauges) -> String {
         let expiries = Family::<Label, Gauge>::default();
         for (certificate, expiry) in [("client", vitals.client_expiry), ("listener", vitals.listener_expiry)] {
             if let Some(expiry) = expiry {
@@ -53,7 +52,8 @@ impl Calls {
             }
         }
         let flag = |is_set: bool| ConstGauge::new(i64::from(is_set));
-        let mut registry = Registry::with_prefix(program.replace([' ', '-'], "_"));
+        let mut all = gauges.into_registry();
+        let registry = all.sub_registry_with_prefix(program.replace([' ', '-'], "_"));
         registry.register("ready", "Whether the keys can be used", flag(is_ready));
         registry.register("calls", "Answered calls", self.counts.clone());
         registry.register("call_duration_seconds", "The time to answer a call", self.durations.clone());
@@ -63,7 +63,7 @@ impl Calls {
         registry.register("log_lines_dropped", "Log lines that were lost", ConstCounter::new(log::dropped()));
         let mut text = String::new();
         // Writing to a string cannot fail.
-        let _ = prometheus_client::encoding::text::encode(&mut text, &registry);
+        let _ = prometheus_client::encoding::text::encode(&mut text, &all);
         text
     }
 }

@@ -27,6 +27,7 @@ mod freeze;
 mod guard;
 mod judge;
 mod model;
+mod monitor;
 mod outcomes;
 mod report;
 mod run;

@@ -2,6 +2,7 @@
 
 mod differences;
 mod json;
+mod metrics;
 mod requests;
 mod text;
 mod unwatched;
@@ -90,6 +91,15 @@ impl Report {
         logs.into_iter().chain(chains)
     }
 
+    /// The lines for a follower's log, which alert nobody.
+    pub(crate) fn notes(&self) -> impl Iterator<Item = String> {
+        let deposits = self
+            .chains
+            .iter()
+            .flat_map(|chain| waits(chain).map(move |wait| format!("deposits on {}: {wait}", chain.id)));
+        self.warnings.iter().cloned().chain(deposits)
+    }
+
     fn incomplete_keys(&self) -> impl Iterator<Item = Doubt> {
         let doubt =
             |(key, reason): (_, &String)| Doubt { subject: format!("logs of key {key}"), detail: reason.clone() };
@@ -99,9 +109,10 @@ impl Report {
     fn doubts(&self) -> Vec<Doubt> {
         let of_start = self.view.doubts.iter().cloned().chain(self.incomplete_keys()).chain(self.progress());
         // A short wait is ordinary, and each cause of a long one alerts by itself.
-        let deposits = self.chains.iter().filter(|chain| chain.coverage.waiting_deposits > 0).map(|chain| Doubt {
+        let waiting = self.chains.iter().filter(|chain| !chain.coverage.waiting_deposits.is_empty());
+        let deposits = waiting.map(|chain| Doubt {
             subject: format!("deposits on {}", chain.id),
-            detail: format!("{} wait for logs, endpoints or the balance check", chain.coverage.waiting_deposits),
+            detail: Vec::from_iter(waits(chain)).join(", "),
         });
         distinct(self.alerting_doubts().into_iter().chain(of_start).chain(deposits))
     }
@@ -135,6 +146,11 @@ impl Report {
             _ => Ok(CommandOutput::empty(exit)),
         }
     }
+}
+
+fn waits(chain: &ChainStatus) -> impl Iterator<Item = String> {
+    let counts = chain.coverage.waiting_deposits.iter();
+    counts.map(|(wait, count)| format!("{count} wait for {} ({})", wait.code(), wait.advice()))
 }
 
 /// Keeps the first doubt of each subject. The subject `key NAME` means that no log has the key, which makes every later

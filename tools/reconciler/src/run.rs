@@ -8,6 +8,7 @@ use crate::deposits::Deliveries;
 use crate::freeze;
 use crate::guard::View;
 use crate::model::Doubt;
+use crate::monitor;
 use crate::outcomes::Outcomes;
 use crate::report::{Report, ReportFile};
 use crate::settings::Settings;
@@ -23,10 +24,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender};
 use std::time::{Duration, Instant};
-use tally_cli_support::output::{CommandOutput, Printer, error_chain};
+use tally_cli_support::output::{CommandOutput, Printer, UsageError, error_chain};
 use tally_client::Exit;
 use tally_domain::{ClusterId, Digest, EditionRule, KeyName, UnixMillis};
+use tally_monitor::Gauges;
 use tally_reload::{Live, Reloader, Status};
+use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
@@ -89,6 +92,12 @@ pub(crate) fn run(
     let state =
         StateFile::open(&scratch.as_ref().map_or(config.state.clone(), |dir| dir.path().join("state")), &cluster)?;
     let db = state::connect(&state.path)?;
+
+    // A dry run may share its configuration with the follower.
+    let address = config.monitor_listen.filter(|_| options.follows && !options.is_dry_run);
+    let listener = runtime.block_on(tally_monitor::bind(address, |line| options.out.note(line))).map_err(UsageError)?;
+    let gauges = Live::new(Gauges::default());
+
     let shared = Arc::new(Shared {
         guard: Mutex::new(settings.open_guard(&state.path, options.is_dry_run)?),
         state: state.path.clone(),
@@ -122,8 +131,8 @@ pub(crate) fn run(
     drop(guard);
     let result = std::thread::scope(|scope| {
         let (_running, stopped) = oneshot::channel();
-        scope.spawn(|| runtime.block_on(keep_current(&shared, &options, reloader, stopped)));
-        run.repeat(signals)
+        scope.spawn(|| runtime.block_on(keep_current(&shared, &options, reloader, listener, &gauges, stopped)));
+        run.repeat(signals, address.and(Some(&gauges)))
     });
     // The chains' threads end with the process, which loses nothing. Keeping the lock lets a freeze finish first, and
     // keeps them away from the runtime while it shuts down.
@@ -131,8 +140,15 @@ pub(crate) fn run(
     result
 }
 
-/// Takes up changed files and configurations. It waits for the guard's lock, so it needs a thread of its own.
-async fn keep_current(shared: &Shared, options: &Options, reloader: Reloader, stopped: oneshot::Receiver<()>) {
+/// Takes up changed files and configurations, and answers probes. It waits for the guard's lock, so it needs a thread.
+async fn keep_current(
+    shared: &Shared,
+    options: &Options,
+    reloader: Reloader,
+    listener: Option<TcpListener>,
+    gauges: &Live<Gauges>,
+    stopped: oneshot::Receiver<()>,
+) {
     let reconfigure = async || {
         let settings = shared.settings.get().successor(&options.config).await?;
         // The guard changes first, so that no chain scans for a key whose logs are not followed.
@@ -143,15 +159,22 @@ async fn keep_current(shared: &Shared, options: &Options, reloader: Reloader, st
         Ok(())
     };
     let log = |line: &str| options.out.note(&one_line(line));
+    let reloads = Status::default();
     tokio::select! {
         _ = stopped => (),
-        never = reloader.run(Status::default(), || shared.settings.get().parts(), reconfigure, log) => match never {},
+        () = monitor::serve(listener, &shared.settings, gauges, reloads.clone()) => (),
+        never = reloader.run(reloads, || shared.settings.get().parts(), reconfigure, log) => match never {},
     }
 }
 
 fn courier(options: &Options, settings: &Settings) -> Courier {
     let on_alert = if options.is_dry_run { Vec::new() } else { settings.config.on_alert.clone() };
     Courier::new(options.follows.then_some(options.out), on_alert, settings.tenants.runtime.clone())
+}
+
+/// A note is no news if only a number in it has changed, as that of a lagging endpoint does with each block.
+fn without_numbers(note: &str) -> String {
+    note.split(' ').filter(|word| word.contains(char::is_alphabetic)).collect()
 }
 
 impl Run {
@@ -166,20 +189,23 @@ impl Run {
         }
     }
 
-    fn repeat(&mut self, signals: &Signals) -> anyhow::Result<CommandOutput> {
+    fn repeat(&mut self, signals: &Signals, gauges: Option<&Live<Gauges>>) -> anyhow::Result<CommandOutput> {
         let out = self.options.out;
         let follows = self.options.follows;
         let mut file = self.options.report.clone().map(ReportFile::new);
-        let mut printed_warnings = Vec::new();
+        let mut printed_notes = Vec::new();
         let mut printed_progress = Instant::now();
         while !signals.is_stopping.load(Ordering::Relaxed) {
             self.follow_settings();
             let (mut report, has_more) = self.round()?;
+            if let Some(gauges) = gauges {
+                gauges.set(report.gauges(&self.deliveries, &self.db)?);
+            }
             if follows {
                 report.warnings.extend(file.as_mut().and_then(|file| file.update(&report, &self.db)));
-                let new = report.warnings.iter().filter(|warning| !printed_warnings.contains(*warning));
-                new.for_each(|warning| out.note(&one_line(warning)));
-                printed_warnings.clone_from(&report.warnings);
+                let new = report.notes().filter(|note| !printed_notes.contains(&without_numbers(note)));
+                new.for_each(|note| out.note(&one_line(&note)));
+                printed_notes = report.notes().map(|note| without_numbers(&note)).collect();
             } else if !has_more
                 && self.deliveries.are_idle()
                 && report.chains.iter().all(|chain| chain.holdings.is_some())
@@ -280,6 +306,7 @@ impl Run {
             }
         }
         for ChainStatus { id, coverage, progress, holdings, .. } in &report.chains {
+            warnings.extend(coverage.warnings.iter().cloned());
             if let ([only], Progress::Current) = (coverage.endpoints.as_slice(), progress) {
                 warnings
                     .push(format!("the result for {id} depends on one endpoint ({only}), which could hide a theft"));

@@ -48,6 +48,7 @@ impl Settings {
     pub(crate) async fn successor(&self, path: &Path) -> anyhow::Result<Self> {
         let new = Self::load(path, &self.tenants.runtime)?;
         unchanged("`state`", &self.config.state, &new.config.state)?;
+        unchanged("`monitor_listen`", self.config.monitor_listen, new.config.monitor_listen)?;
         unchanged("the trusted `bundle`", self.trusted_bundle, new.trusted_bundle)?;
         unchanged("the list of chains", Vec::from_iter(self.chains.keys()), Vec::from_iter(new.chains.keys()))?;
         unchanged("the number of `profiles`", self.tenants.clients.len(), new.tenants.clients.len())?;

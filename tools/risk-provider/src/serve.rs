@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tally_cli_support::clock::now;
 use tally_client::{Client, ClientError, Profile, signing_key};
-use tally_monitor::{Monitor, Probe, Response, Unready, Vitals, serve_calls};
+use tally_monitor::{Gauges, Monitor, Probe, Response, Unready, Vitals, serve_calls};
 use tally_reload::{Part, Reloader, Status, Watched};
 use tally_risk::Verdict;
 use tally_service::secrets;
@@ -150,7 +150,7 @@ impl Service {
             }
             self.api.check_admitted().map_err(|error| Unready::NotAdmitted.because(format!("{error:#}")))
         };
-        self.monitor.respond(probe, check, vitals).await
+        self.monitor.respond(probe, check, vitals, async { Gauges::default() }).await
     }
 
     fn parts(&self) -> Vec<Part> {

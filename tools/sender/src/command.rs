@@ -145,8 +145,14 @@ impl Action {
                 let sender = Sender::open(&config.config)?;
                 let is_idle = async || Ok(until_idle && sender.with_outbox(|outbox| outbox.is_finished(None)).await?);
                 let duty = if until_idle { Duty::Pay } else { Duty::PayAndSweep };
+                let address = sender.settings.get().config.monitor_listen.filter(|_| !until_idle);
+                let listener = tally_monitor::bind(address, |line| out.note(line)).await.map_err(UsageError)?;
+
                 let driving = drive_until(&sender, duty, out, is_idle);
-                let is_cut_short = !with_reloads(&sender, &config.config, reloader, out, driving).await? && until_idle;
+                let is_cut_short = tokio::select! {
+                    is_met = with_reloads(&sender, &config.config, reloader, out, driving) => !is_met? && until_idle,
+                    () = Box::pin(sender.serve_probes(listener)) => true,
+                };
                 Ok(summary(&sender).await?.exit_with(if is_cut_short { Exit::Unavailable } else { Exit::Done }))
             }
             Self::Status { config, id } => Ok(show(&Sender::open(&config.config)?.status(&id).await?)),
@@ -238,7 +244,7 @@ async fn with_reloads<T>(
     out: Printer,
     work: impl Future<Output = T>,
 ) -> T {
-    let status = tally_reload::Status::default();
+    let status = sender.reloads.clone();
     let reconfigure = async || sender.reconfigure(config).await;
     tokio::select! {
         outcome = work => outcome,

@@ -20,6 +20,7 @@ mod driver;
 mod failpoint;
 mod fees;
 mod mark;
+mod metrics;
 mod outbox;
 mod payment;
 mod refusal;

@@ -67,6 +67,15 @@ pub(crate) struct Queued {
     pub(crate) is_for_sweep: bool,
 }
 
+/// The unpaid payments with one kind, state and reason.
+pub(crate) struct Unpaid {
+    pub(crate) kind: String,
+    pub(crate) state: String,
+    pub(crate) reason: String,
+    pub(crate) count: u32,
+    pub(crate) open_since_ms: Option<i64>,
+}
+
 /// An outcome that not every node has received yet.
 pub(crate) struct Report {
     pub(crate) request: RequestId,
@@ -195,6 +204,18 @@ impl Outbox {
         Ok(self.rows(sql, [], |row| Ok((row.get(0)?, row.get(1)?)))?.into_iter().collect())
     }
 
+    pub(crate) fn unpaid(&self) -> anyhow::Result<Vec<Unpaid>> {
+        // A scrape must not read the whole history. Earlier releases can use a file with this index.
+        self.db.execute_batch("CREATE INDEX IF NOT EXISTS unpaid ON payments (state) WHERE state != 'paid'")?;
+        let sql = "SELECT ifnull(terms ->> 'kind', 'payment'), state, ifnull(progress ->> '$.notice.reason', ''),
+            count(*), min(progress ->> 'added_ms') FILTER (WHERE stage != 'final')
+            FROM payments INDEXED BY unpaid WHERE state != 'paid' GROUP BY 1, 2, 3";
+        self.rows(sql, [], |row| {
+            let (kind, state, reason, count, open_since_ms) = row.try_into()?;
+            Ok(Unpaid { kind, state, reason, count, open_since_ms })
+        })
+    }
+
     /// The sweeps that are not final, and the gas that is not mined. A sweep need not wait until its gas is final.
     pub(crate) fn open_steps(&self) -> anyhow::Result<Vec<Payment>> {
         let is_step = "terms ->> 'kind' = 'sweep' OR (terms ->> 'kind' = 'gas' AND state != 'mined')";
@@ -302,7 +323,7 @@ impl Write<'_> {
         if terms.from_path.is_some() || terms.to_path.is_some() || terms.budget_deadline_ms.is_some() {
             self.mark_extended()?;
         }
-        let progress = Progress::default();
+        let progress = just_added();
         self.execute(
             "INSERT INTO payments (id, terms, transfer, stage, state, progress) VALUES (?, ?, ?, 'main', 'queued', ?)
              ON CONFLICT (id) DO NOTHING",
@@ -317,7 +338,7 @@ impl Write<'_> {
         self.execute(
             "UPDATE payments SET terms = ?, transfer = ?, stage = 'main', state = 'queued',
              progress = json_set(?, '$.intents', progress -> 'intents') WHERE id = ? AND state = 'refused'",
-            params![to_string(terms)?, to_string(transfer)?, to_string(&Progress::default())?, terms.id],
+            params![to_string(terms)?, to_string(transfer)?, to_string(&just_added())?, terms.id],
         )
     }
 
@@ -391,6 +412,10 @@ impl Write<'_> {
         self.0.execute(sql, values)?;
         Ok(())
     }
+}
+
+fn just_added() -> Progress {
+    Progress { added_ms: Some(now().0), ..Progress::default() }
 }
 
 fn document<T: DeserializeOwned>(row: &Row, column: usize) -> rusqlite::Result<T> {

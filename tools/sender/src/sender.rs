@@ -16,6 +16,7 @@ use tally_reload::{Live, Part};
 /// An open outbox. The errors of its calls include [`Rejection`] and [`tally_client::ClientError`].
 pub struct Sender {
     pub(crate) settings: Live<Settings>,
+    pub(crate) reloads: tally_reload::Status,
     outbox: Arc<Mutex<Outbox>>,
     /// The assets of the bundle that was last seen active.
     assets: tokio::sync::Mutex<Option<(Digest, Assets)>>,
@@ -34,6 +35,7 @@ impl Sender {
         Ok(Self {
             outbox: Arc::new(Mutex::new(Outbox::open(&settings.config.state, &identity)?)),
             settings: Live::new(settings),
+            reloads: tally_reload::Status::default(),
             assets: tokio::sync::Mutex::default(),
             checked: tokio::sync::OnceCell::new(),
         })

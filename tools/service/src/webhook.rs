@@ -2,10 +2,11 @@
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tally_chain_rpc::{Http, read_secret, read_url};
+use tally_chain_rpc::{Http, SendError, read_secret, read_url};
 use tally_cli_support::clock::now;
 use tally_cli_support::output::UsageError;
-use tally_domain::SinkName;
+use tally_domain::{SinkName, UnixMillis};
+use tally_event_delivery::retry::next_try;
 use tally_event_delivery::webhook::Secrets;
 use tally_reload::Watched;
 
@@ -65,7 +66,17 @@ impl Webhook {
     pub fn send(&self, id: &str, body: &str) -> anyhow::Result<()> {
         let headers = self.secrets.headers(id, now(), body.as_bytes());
         let send = || self.http.notify("application/cloudevents+json", &headers, body, TIMEOUT);
-        // The receiver may just have closed an idle connection, which deserves no alert.
-        send().or_else(|_| send()).map_err(anyhow::Error::msg)
+        match send() {
+            // The receiver may just have closed an idle connection, which deserves no alert.
+            Err(SendError::Closed) => Ok(send()?),
+            sent => Ok(sent?),
+        }
     }
+}
+
+/// The `Retry-After` in an error of [`Webhook::send`], within the bounds that nodes apply.
+pub fn requested_pause(error: &anyhow::Error) -> Option<Duration> {
+    let SendError::Postponed(_, pause) = error.downcast_ref::<SendError>()? else { return None };
+    let pause_ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
+    next_try(UnixMillis(0), UnixMillis(0), pause_ms, 0).map(|end| Duration::from_millis(end.0))
 }

@@ -77,10 +77,13 @@ fn chain(ChainStatus { id, coverage, .. }: &ChainStatus) -> Value {
             "configured_addresses": key.configured_addresses, "logged_addresses": key.logged_addresses,
         })
     });
+    let waits = coverage.waiting_deposits.iter();
+    let waits = waits.map(|(wait, count)| json!({ "reason": wait.code(), "detail": wait.advice(), "count": count }));
     let (last_block, hash) = coverage.last_block.clone().unzip();
     json!({
         "id": id, "endpoints": coverage.endpoints, "last_block": last_block, "last_block_hash": hash,
         "final_block": coverage.final_block, "keys": keys.collect::<Value>(),
+        "waiting_deposits": waits.collect::<Value>(),
     })
 }
 

@@ -1,6 +1,7 @@
 use super::requests::{self, Standing};
 use super::*;
 use crate::chain::Coverage;
+use crate::deposits::Wait;
 use crate::model::{Settlement, Status};
 use crate::state;
 use tally_domain::Digest;
@@ -59,6 +60,21 @@ fn an_open_request_is_unknown_while_its_chain_or_the_logs_are_in_doubt() {
     }
     current.view.incomplete.insert(hot(), "two nodes are down".into());
     assert_eq!(result(&current, &db), (Verdict::Unknown, vec![Paid, Unknown, Unknown]));
+}
+
+#[test]
+fn a_waiting_deposit_has_its_reason_in_the_report_and_the_log_and_alerts_nobody() {
+    let db = state::in_memory();
+    let mut report = report(Progress::Current);
+    report.chains[0].coverage.waiting_deposits = [(Wait::Decimals, 2), (Wait::Rescan, 3)].into();
+
+    assert_eq!(report.verdict(&db).unwrap(), Verdict::Unknown);
+    assert_eq!(report.alerting_doubts(), []);
+    assert_eq!(report.doubts()[0].subject, "deposits on eip155:1");
+    for words in ["2 wait for decimals (", "3 wait for rescan ("] {
+        assert!(report.doubts()[0].detail.contains(words));
+        assert_eq!(report.notes().filter(|note| note.contains(words)).count(), 1);
+    }
 }
 
 #[test]
