@@ -282,6 +282,7 @@ class Chains(SendTest):
             proxy.lag, proxy.down = 1, False
             program.wait_for("three passes", lambda: proxy.calls["eth_getTransactionReceipt"] > 3)
             proxy.rewrite["eth_getTransactionReceipt"] = lambda *_: None
+            proxy.rewrite["eth_getBlockReceipts"] = lambda *_: []
             proxy.lag = 0
             self.wait_for_problem(program, payment, "has no receipt")
             proxy.rewrite["eth_getTransactionReceipt"] = lambda _, receipt: receipt | {"status": "0x0"}

@@ -1,45 +1,56 @@
 //! Reads the chain and broadcasts to it.
 //!
 //! One endpoint's *view* is enough to choose fees, because a wrong one can only delay a payment. Skipping nonces needs
-//! all endpoints that answer, and a final state needs all endpoints; see [`finality`].
+//! all endpoints that answer, and a final state needs a quorum; see [`witnesses`].
 
 mod data_fee;
 mod final_balance;
 mod finality;
 mod funded;
+mod witnesses;
 
 pub(crate) use final_balance::Sightings;
 pub(crate) use finality::Searches;
 
 use crate::config::Config;
 use crate::fees::Market;
-use crate::payment::{Call, Transfer};
+use crate::payment::{Call, Notice, Transfer};
 use crate::refusal::is_failed_execution;
 use crate::slot::{Inclusion, Slot};
 use crate::text::Text;
 use alloy_primitives::{Address, B256, Bytes, U256, keccak256};
-use anyhow::{Context as _, anyhow, bail};
+use anyhow::{anyhow, bail};
+use parking_lot::Mutex;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::json;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 use tally_chain_rpc::evm::{BalanceReader, Hex, Quantity};
-use tally_chain_rpc::{Endpoint, Kind, RpcError};
+use tally_chain_rpc::{Endpoint, Head, HeadError, HeadReader, Kind, Quorum, RpcError};
 use tally_cli_support::output::UsageError;
+use witnesses::{Absence, Witness, Witnesses};
+
+/// An endpoint that begins to hang delays one pass by this long. A working one states its head much sooner.
+const HEAD_PATIENCE: Duration = Duration::from_secs(5);
 
 /// The selector of ERC-20's `balanceOf(address)`.
 const BALANCE_OF: [u8; 4] = [0x70, 0xa0, 0x82, 0x31];
 
 pub(crate) struct Chain {
     id: u64,
-    confirmations: Option<u64>,
-    /// Each with whether it has been seen to serve this chain.
-    endpoints: Vec<(Endpoint, AtomicBool)>,
+    quorum: Quorum,
+    endpoints: Vec<Arc<Endpoint>>,
+    reader: HeadReader,
+    /// The last reading, in the order of the endpoints.
+    heads: Mutex<Vec<Result<Head, HeadError>>>,
 }
 
 /// The chain as the endpoint with the highest block sees it.
 pub(crate) struct View<'a> {
     endpoint: &'a Endpoint,
+    witnesses: Witnesses<'a>,
     pub(crate) final_block: u64,
     pub(crate) market: Market,
 }
@@ -61,85 +72,106 @@ pub(crate) enum Estimate {
 }
 
 #[derive(Clone, Copy, Deserialize)]
-#[serde(rename_all = "camelCase")]
 struct Header {
     number: Quantity,
     hash: Text<B256>,
-    base_fee_per_gas: Option<Hex<u128>>,
 }
 
 impl Chain {
     pub(crate) fn new(config: &Config) -> Result<Self, UsageError> {
         let endpoints = Endpoint::all(&config.rpc).map_err(|error| UsageError(format!("`rpc`: {error}")))?;
-        let endpoints = endpoints.into_iter().map(|endpoint| (endpoint, AtomicBool::new(false))).collect();
-        Ok(Self { id: config.chain_id, confirmations: config.confirmations, endpoints })
+        let endpoints: Vec<_> = endpoints.into_iter().map(Arc::new).collect();
+        let reader = HeadReader::new(endpoints.clone(), config.chain_id, config.confirmations);
+        Ok(Self { id: config.chain_id, quorum: config.quorum, endpoints, reader, heads: Mutex::default() })
+    }
+
+    pub(crate) fn read_heads(&self) {
+        *self.heads.lock() = self.reader.read(HEAD_PATIENCE);
+    }
+
+    fn last_heads(&self) -> impl Iterator<Item = (&Endpoint, Result<Head, HeadError>)> {
+        let heads = self.heads.lock().clone();
+        self.endpoints.iter().map(Arc::as_ref).zip(heads)
+    }
+
+    fn witnesses(&self) -> Witnesses<'_> {
+        let all = self.last_heads().map(|(endpoint, head)| {
+            let witness = head.and_then(|head| Ok(Witness { endpoint, final_block: head.final_block.clone()?, head }));
+            (endpoint.name(), witness)
+        });
+        Witnesses { quorum: self.quorum, all: all.collect() }
     }
 
     pub(crate) fn view(&self) -> anyhow::Result<View<'_>> {
-        let mut heads = Vec::new();
+        self.read_heads();
+        let witnesses = self.witnesses();
         let mut failure = anyhow!("`rpc` lists no endpoint");
-        for (endpoint, is_checked) in &self.endpoints {
-            match self.head(endpoint, is_checked) {
-                Ok(head) => heads.push((endpoint, head)),
-                Err(error) if error.is::<UsageError>() => return Err(error),
-                Err(error) => failure = error,
+        for error in witnesses.all.iter().filter_map(|(_, witness)| witness.as_ref().err()) {
+            if let HeadError::WrongChain(name, served, _) = error {
+                self.check_id(name, *served)?;
             }
+            failure = error.clone().into();
         }
-        heads.sort_by_key(|(_, head)| std::cmp::Reverse(head.number.0));
-        for (endpoint, head) in heads {
-            let view = self
-                .final_block(endpoint, &head)
-                .and_then(|final_block| Ok(View { endpoint, final_block, market: market(endpoint, &head)? }));
-            match view {
-                Ok(view) => return Ok(view),
-                Err(error) => failure = error,
+
+        let mut candidates: Vec<_> = witnesses.present().cloned().collect();
+        candidates.sort_by_key(|witness| std::cmp::Reverse(witness.head.latest.number));
+        for Witness { endpoint, head, final_block } in candidates {
+            // An endpoint's finality can stall while its head moves on.
+            let final_block = witnesses.final_block().unwrap_or(0).max(final_block).min(head.latest.number);
+            match market(endpoint, &head) {
+                Ok(market) => return Ok(View { endpoint, witnesses, final_block, market }),
+                Err(error) => failure = error.into(),
             }
         }
         Err(failure)
     }
 
+    /// How many blocks each endpoint was behind the highest head at the last reading, unless it was silent.
+    pub(crate) fn lags(&self) -> BTreeMap<String, Option<u64>> {
+        let witnesses = self.witnesses();
+        let highest = witnesses.present().map(|witness| witness.head.latest.number).max().unwrap_or(0);
+        let lags = witnesses.ask(|witness| Ok(Some(highest - witness.head.latest.number)));
+        lags.into_iter().map(|(name, lag)| (name.into(), lag.ok())).collect()
+    }
+
+    /// The endpoints that failed or lagged at the last reading.
+    pub(crate) fn faults(&self) -> BTreeMap<String, Notice> {
+        let faults = self.witnesses().health().into_iter().filter_map(|(name, health)| match health {
+            Err(Absence::Fault(notice)) => Some((name.into(), notice)),
+            _ => None,
+        });
+        faults.collect()
+    }
+
     /// Fails if an endpoint serves another chain, which would stop the driver. An outage is no reason to fail.
     pub(crate) fn check_endpoints(&self) -> anyhow::Result<()> {
-        for (endpoint, _) in &self.endpoints {
+        for endpoint in &self.endpoints {
             if let Ok(Quantity(served)) = endpoint.call_once("eth_chainId", json!([])) {
-                self.check_id(endpoint, served)?;
+                self.check_id(endpoint.name(), served)?;
             }
         }
         Ok(())
     }
 
-    fn check_id(&self, endpoint: &Endpoint, served: u64) -> Result<(), UsageError> {
+    fn check_id(&self, name: &str, served: u64) -> Result<(), UsageError> {
         if served != self.id {
-            let cause = format!("endpoint {} serves eip155:{served}, and not eip155:{}", endpoint.name(), self.id);
+            let cause = format!("endpoint {name} serves eip155:{served}, and not eip155:{}", self.id);
             return Err(UsageError(format!("{cause}; correct `rpc` or `chain` in the configuration")));
         }
         Ok(())
     }
 
-    fn head(&self, endpoint: &Endpoint, is_checked: &AtomicBool) -> anyhow::Result<Header> {
-        if !is_checked.load(Ordering::Relaxed) {
-            let Quantity(served) = endpoint.call("eth_chainId", json!([]))?;
-            self.check_id(endpoint, served)?;
-            is_checked.store(true, Ordering::Relaxed);
-        }
-        Ok(endpoint.call("eth_getBlockByNumber", json!(["latest", false]))?)
-    }
-
-    fn final_block(&self, endpoint: &Endpoint, head: &Header) -> anyhow::Result<u64> {
-        if let Some(confirmations) = self.confirmations {
-            return Ok(head.number.0.saturating_sub(confirmations.saturating_sub(1)));
-        }
-        let block: Header = endpoint
-            .call("eth_getBlockByNumber", json!(["finalized", false]))
-            .context("cannot read the block `finalized`; if the chain has none, set `confirmations`")?;
-        Ok(block.number.0)
-    }
-
-    /// Checks that every endpoint that answers has seen `claimed` transactions of the address. The lowest count is no
-    /// substitute, because it may be that of an endpoint that lags.
+    /// Checks that every endpoint that answers has seen `claimed` transactions of the address. One that lags is left
+    /// out only if a quorum has seen them, because a false head makes all the others seem to lag.
     pub(crate) fn confirm_count(&self, from: Address, claimed: u64) -> anyhow::Result<()> {
-        for endpoint in self.checked_endpoints() {
-            if let Some(seen) = count(endpoint, from, "pending").ok().filter(|seen| *seen < claimed) {
+        let counts = self.last_heads().filter_map(|(endpoint, head)| {
+            let lags = head.ok()?.lag.is_some();
+            Some((endpoint, lags, count(endpoint, from, "pending").ok()?))
+        });
+        let (confirming, lower): (Vec<_>, Vec<_>) = counts.partition(|(_, _, seen)| *seen >= claimed);
+
+        for (endpoint, lags, seen) in lower {
+            if !lags || !self.quorum.is_met(confirming.len()) {
                 bail!(
                     "the endpoints disagree about the next nonce of {from}: {} says {seen}, and the one with the \
                      highest block says {claimed}; if this lasts, remove the faulty one from `rpc`",
@@ -150,9 +182,9 @@ impl Chain {
         Ok(())
     }
 
-    /// The endpoints that have been seen to serve this chain.
-    pub(crate) fn checked_endpoints(&self) -> impl Iterator<Item = &Endpoint> {
-        self.endpoints.iter().filter(|(_, is_checked)| is_checked.load(Ordering::Relaxed)).map(|(endpoint, _)| endpoint)
+    /// The endpoints that served this chain at the last reading. A call to any other one might hang.
+    pub(crate) fn answering_endpoints(&self) -> impl Iterator<Item = &Endpoint> {
+        self.last_heads().filter(|(_, head)| head.is_ok()).map(|(endpoint, _)| endpoint)
     }
 }
 
@@ -169,9 +201,9 @@ pub(crate) fn submit(endpoint: &Endpoint, raw: &Bytes) -> Result<(), RpcError> {
     }
 }
 
-fn market(endpoint: &Endpoint, head: &Header) -> Result<Market, RpcError> {
+fn market(endpoint: &Endpoint, head: &Head) -> Result<Market, RpcError> {
     let price = |method| endpoint.call::<Hex<u128>>(method, json!([])).map(|Hex(price)| price);
-    let Some(Hex(base)) = head.base_fee_per_gas else { return Ok(Market::Legacy { price: price("eth_gasPrice")? }) };
+    let Some(base) = head.base_fee else { return Ok(Market::Legacy { price: price("eth_gasPrice")? }) };
     let tip = match price("eth_maxPriorityFeePerGas") {
         Err(error) if !error.is_unavailable() => price("eth_gasPrice")?.saturating_sub(base),
         tip => tip?,
@@ -190,17 +222,35 @@ impl View<'_> {
         self.endpoint.allow_probe();
     }
 
+    /// Fails if too few endpoints answer and keep up for new blocks to become final.
+    pub(crate) fn check_health(&self) -> Result<(), Notice> {
+        witnesses::agree(self.witnesses.quorum, "their heads", self.witnesses.health()).map(drop)
+    }
+
+    pub(crate) fn decimals(&self, token: Address) -> Result<Option<U256>, RpcError> {
+        tally_chain_rpc::evm::decimals(self.endpoint, token)
+    }
+
     pub(crate) fn counts(&self, from: Address) -> Result<Counts, RpcError> {
         let mined = count(self.endpoint, from, "latest")?;
         Ok(Counts { mined, pooled: count(self.endpoint, from, "pending")?.max(mined) })
     }
 
-    /// The balance in the native coin or in a token. Returns `None` if the token's contract does not give one.
+    /// The balance in the native coin or in a token. Returns `None` if the token's contract does not exist.
     pub(crate) fn balance(&self, from: Address, token: Option<Text<Address>>) -> Result<Option<U256>, RpcError> {
         let Some(token) = token else {
             return self.endpoint.call("eth_getBalance", json!([Text(from), "latest"])).map(|Hex(wei)| Some(wei));
         };
-        self.read_number(token.0, [BALANCE_OF.as_slice(), from.into_word().as_slice()].concat())
+        match self.read_number(token.0, [BALANCE_OF.as_slice(), from.into_word().as_slice()].concat())? {
+            None if self.has_code(token.0)? => Err(RpcError {
+                endpoint: self.endpoint.name().into(),
+                method: "eth_call".into(),
+                kind: Kind::Invalid,
+                code: None,
+                message: "no balance, although the token has code".into(),
+            }),
+            balance => Ok(balance),
+        }
     }
 
     pub(crate) fn balances(&self, owners: &[Address], token: Option<Text<Address>>) -> Result<Vec<U256>, RpcError> {

@@ -4,9 +4,10 @@ use crate::payment::parse_amount;
 use anyhow::{Context as _, anyhow, ensure};
 use serde::Deserialize;
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tally_chain_rpc::EndpointConfig;
+use tally_chain_rpc::{EndpointConfig, Quorum};
 use tally_cli_support::input;
 use tally_cli_support::output::UsageError;
 use tally_client::Profile;
@@ -38,6 +39,7 @@ struct File {
     key: KeyName,
     chain: String,
     rpc: Vec<EndpointConfig>,
+    quorum: Option<usize>,
     max_fee: toml::Value,
     path: Option<String>,
     #[serde(default)]
@@ -50,6 +52,7 @@ struct File {
     confirmations: Option<u64>,
     bump_after: Option<String>,
     interval: Option<String>,
+    monitor_listen: Option<SocketAddr>,
     sweep: Option<SweepTable>,
 }
 
@@ -90,6 +93,7 @@ pub(crate) struct Config {
     pub(crate) key: KeyName,
     pub(crate) chain_id: u64,
     pub(crate) rpc: Vec<EndpointConfig>,
+    pub(crate) quorum: Quorum,
     /// The most that one transaction may cost, in wei.
     pub(crate) max_fee: u128,
     /// Paths are in their canonical spelling, so that they can be compared as text.
@@ -104,6 +108,7 @@ pub(crate) struct Config {
     pub(crate) confirmations: Option<u64>,
     pub(crate) bump_after: Duration,
     pub(crate) interval: Duration,
+    pub(crate) monitor_listen: Option<SocketAddr>,
     pub(crate) sweep: Option<Sweep>,
 }
 
@@ -138,6 +143,7 @@ impl Config {
             state: file.state,
             key: file.key,
             chain_id: chain_id.context("`chain` must be an EVM chain, such as \"eip155:1\"")?,
+            quorum: Quorum::new(file.quorum, file.rpc.len())?,
             rpc: file.rpc,
             max_fee: parse_amount(max_fee, NATIVE_DECIMALS).map_err(|cause| anyhow!("`max_fee` {cause}"))?,
             path: path("path", file.path.as_deref().unwrap_or("m"))?,
@@ -149,6 +155,7 @@ impl Config {
             confirmations: file.confirmations,
             bump_after: duration("bump_after", file.bump_after.as_deref().unwrap_or("1m"))?,
             interval: duration("interval", file.interval.as_deref().unwrap_or("2s"))?,
+            monitor_listen: file.monitor_listen,
             sweep: file.sweep.map(|table| table.read(file.path.as_deref())).transpose()?,
         };
         ensure!(config.state.file_name().is_some(), "`state` must name a file, such as \"send.db\"");

@@ -4,6 +4,7 @@
 
 mod admit;
 mod broadcast;
+mod decimals;
 mod fund;
 mod gaps;
 mod redraft;
@@ -11,6 +12,8 @@ mod replace;
 mod settle;
 mod sign;
 pub(crate) mod sweep;
+mod turns;
+mod waits;
 
 pub(crate) use admit::Plan;
 
@@ -24,7 +27,7 @@ use crate::slot::{Pace, Signature, Slot, Version};
 use alloy_primitives::Address;
 use anyhow::Context as _;
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tally_cli_support::output::{UsageError, error_chain};
@@ -125,6 +128,7 @@ fn drive(
     loop {
         driver.adopt(&settings.get());
         let problem = driver.pass()?;
+        settings.get().observed.record_pass(problem.is_some());
         driver.warnings.drain(..).for_each(|warning| log(&warning));
         if problem != driver.outbox.problem()? {
             driver.outbox.write("problem", |write| write.problem(problem.as_deref()))?;
@@ -151,8 +155,14 @@ pub(crate) struct Driver<'a> {
     /// The counts that this pass has read. It leaves the slots of any other address alone.
     counts: BTreeMap<Address, Counts>,
     searches: Searches,
-    /// When to read the counts of the addresses that only wait for finality.
-    observe_all_at: Option<Instant>,
+    /// When to read the heads although there is no work, so that a faulty endpoint is known before it is needed.
+    read_heads_at: Option<Instant>,
+    /// The endpoints whose fault has been logged.
+    faults: BTreeMap<String, Notice>,
+    /// Why this pass could not close slots that may be final.
+    unsettled: HashMap<Key, Notice>,
+    /// The tokens whose lack of `decimals()` has been logged.
+    without_decimals: HashSet<Address>,
     /// When to try each queued payment that has had to wait.
     postponed: HashMap<i64, Instant>,
     /// For each address, a nonce that nobody seems to use, and since when.
@@ -181,7 +191,10 @@ impl<'a> Driver<'a> {
             addresses: HashMap::new(),
             counts: BTreeMap::new(),
             searches: Searches::new(),
-            observe_all_at: None,
+            read_heads_at: None,
+            faults: BTreeMap::new(),
+            unsettled: HashMap::new(),
+            without_decimals: HashSet::new(),
             postponed: HashMap::new(),
             gaps: HashMap::new(),
             freeze_check: None,
@@ -200,6 +213,7 @@ impl<'a> Driver<'a> {
         if !Arc::ptr_eq(&self.chain, &chain) {
             // An endpoint's name may now stand for another server.
             self.searches.clear();
+            self.read_heads_at = None;
             self.chain = chain;
         }
     }
@@ -209,6 +223,7 @@ impl<'a> Driver<'a> {
     fn pass(&mut self) -> anyhow::Result<Option<String>> {
         self.has_advanced = false;
         self.counts.clear();
+        self.unsettled.clear();
         self.freeze_check = None;
         let chain = self.chain.clone();
         let has_work = !self.slots.is_empty() || !self.outbox.queue()?.is_empty();
@@ -223,7 +238,13 @@ impl<'a> Driver<'a> {
             self.repair_gaps(&view)?;
             self.broadcast(&view)?;
             self.describe()?;
+            self.tolerate(|_| Ok(view.check_health()?))?;
+        } else if !has_work && is_due(self.read_heads_at) {
+            chain.read_heads();
+            self.read_heads_at = Some(Instant::now() + self.config.slow_interval());
         }
+
+        self.warn_of_endpoints();
         self.report()?;
         Ok(self.problem.take())
     }
@@ -261,7 +282,11 @@ impl<'a> Driver<'a> {
 
     /// Stores a slot together with the payment that changes with it.
     fn save(&mut self, failpoint: &str, slot: Slot, mut payment: Option<Payment>) -> anyhow::Result<()> {
-        payment.iter_mut().for_each(|payment| slot.describe(payment));
+        if let Some(payment) = &mut payment {
+            let before = payment.progress.clone();
+            slot.describe(payment);
+            self.warnings.extend(waits::new_wait(&before, payment));
+        }
         self.outbox.write(failpoint, |write| {
             payment.iter().try_for_each(|payment| write.payment(payment))?;
             write.slot(&slot)
@@ -306,23 +331,6 @@ impl<'a> Driver<'a> {
             slot.map_or(Ok(()), |slot| self.withdraw(slot, Ending::CANCELLED))?;
         }
         Ok(())
-    }
-
-    /// Stores what callers see of the payments that hold a nonce.
-    fn describe(&self) -> anyhow::Result<()> {
-        let mut changed = Vec::new();
-        for slot in self.observed() {
-            for row in slot.payments() {
-                let mut payment = self.outbox.payment(row)?;
-                let before = payment.progress.clone();
-                slot.describe(&mut payment);
-                changed.extend((payment.progress != before).then_some(payment));
-            }
-        }
-        if changed.is_empty() {
-            return Ok(());
-        }
-        self.outbox.write("describe", |write| changed.iter().try_for_each(|payment| write.payment(payment)))
     }
 }
 

@@ -256,6 +256,10 @@ impl Notice {
         Self::new("FEE_CAP", detail)
     }
 
+    pub(crate) fn path_busy(path: &str) -> Self {
+        Self::new("PATH_BUSY", format!("The payment waits for earlier ones from {path}."))
+    }
+
     pub(crate) fn awaits_budget() -> Self {
         let detail = "A limit has too little budget, and the payment waits. `tally policy limits` shows the limits.";
         Self::new(Reason::VelocityLimit.as_str(), detail)
@@ -337,6 +341,8 @@ pub(crate) struct Progress {
     pub(crate) block: Option<u64>,
     /// Something that a person should look into, although it has not held up the payment.
     pub(crate) warning: Option<String>,
+    /// When the payment was added, unless release 0.4.0 or an earlier one did that.
+    pub(crate) added_ms: Option<u64>,
 }
 
 impl Progress {

@@ -1,11 +1,13 @@
 //! Finds how much of a deposit address's balance is final and still there.
 
-use super::{Chain, Header};
+use super::witnesses::{Reading, Witness};
+use super::{Chain, Header, View};
 use crate::slot::Place;
+use crate::text::Text;
 use alloy_primitives::Address;
 use serde_json::json;
 use std::collections::HashMap;
-use tally_chain_rpc::evm::{BalanceReader, count_at};
+use tally_chain_rpc::evm::{BalanceReader, Quantity, count_at};
 use tally_chain_rpc::{Endpoint, RpcError};
 
 /// By endpoint, owner and token.
@@ -18,8 +20,8 @@ pub(crate) struct Sighting {
     units: u128,
 }
 
-impl Chain {
-    /// The amount that every endpoint shows in both a final block and its newest one, if it reaches `minimum`.
+impl View<'_> {
+    /// The amount that the endpoints show in both the final block and their newest ones, if it reaches `minimum`.
     pub(crate) fn final_units(
         &self,
         place: &Place,
@@ -27,12 +29,12 @@ impl Chain {
         minimum: u128,
         sightings: &mut Sightings,
     ) -> anyhow::Result<Option<u128>> {
-        let mut lowest = u128::MAX;
-        for (endpoint, is_checked) in &self.endpoints {
-            let head = self.head(endpoint, is_checked)?;
-            let final_block = self.final_block(endpoint, &head)?;
+        let lowest = self.witnesses.lowest(|Witness { endpoint, head, .. }, final_block| {
+            let head = Header { number: Quantity(head.latest.number), hash: Text(head.latest.hash) };
             let units = units_at(endpoint, place, token, head.number.0)?;
-            let final_units = match units_at(endpoint, place, token, final_block) {
+            let at_final_block = units_at(endpoint, place, token, final_block);
+            let exact = at_final_block.as_ref().ok().copied();
+            let final_units = match at_final_block {
                 Err(error) if !error.is_unavailable() => {
                     let new = || Sighting { block: head, nonce: place.nonce, units };
                     let seen = sightings.entry((endpoint.name().into(), place.from.0, token)).or_insert_with(new);
@@ -44,14 +46,17 @@ impl Chain {
                 }
                 final_units => final_units?,
             };
-            lowest = lowest.min(units).min(final_units);
-        }
-        Ok((lowest >= minimum).then_some(lowest))
+            Ok(Reading { exact, spendable: units.min(final_units) })
+        })?;
+        Ok(self.witnesses.explain(lowest.filter(|units| *units >= minimum))?)
     }
+}
 
+impl Chain {
     pub(crate) fn are_final(&self, sightings: &Sightings) -> anyhow::Result<bool> {
         let newest = sightings.values().map(|seen| seen.block.number.0).max().unwrap_or(0);
-        Ok(self.final_blocks()?.0.iter().all(|(_, block)| *block >= newest))
+        let witnesses = self.view()?.witnesses;
+        Ok(witnesses.explain(witnesses.final_block().filter(|block| *block >= newest))?.is_some())
     }
 }
 

@@ -3,17 +3,18 @@
 //! A missing receipt proves nothing, because an endpoint may lag or have dropped its index. Only the receipt of the
 //! transaction that has the nonce settles a slot.
 
-use super::{Chain, Header};
+use super::witnesses::{Witness, agree, disagreement};
+use super::{Header, View};
 use crate::payment::{Call, Transfer};
 use crate::slot::{Executed, Inclusion, Slot, Usage, Version};
 use crate::text::Text;
 use alloy_primitives::{Address, B256, Bytes, U256, b256};
-use anyhow::{Context as _, ensure};
+use anyhow::Context as _;
 use serde::Deserialize;
 use serde_json::json;
 use std::collections::HashMap;
 use tally_chain_rpc::evm::{Hex, Quantity, count_at};
-use tally_chain_rpc::{Endpoint, RpcError};
+use tally_chain_rpc::{Endpoint, Quorum, RpcError};
 
 /// The topic of `Transfer(address,address,uint256)`.
 const TRANSFER: B256 = b256!("0xddf252ad1be2c89b69c2b068fc378daa952ba7f163c4a11628f55a4df523b3ef");
@@ -31,9 +32,6 @@ pub(crate) struct Bounds {
     /// A block whose state had the nonce as used, for an endpoint that discards a state before it is final.
     used_at: Option<Header>,
 }
-
-/// Every endpoint, with its last final block.
-pub(crate) struct FinalBlocks<'a>(pub(super) Vec<(&'a Endpoint, u64)>);
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -69,43 +67,46 @@ struct Transaction {
 }
 
 enum Search {
-    Found(Box<Transaction>),
+    Found { transaction: Box<Transaction>, block: u64 },
     Unfinished,
     Absent,
 }
 
-impl Chain {
-    pub(crate) fn final_blocks(&self) -> anyhow::Result<FinalBlocks<'_>> {
-        let blocks = self.endpoints.iter().map(|(endpoint, is_checked)| {
-            Ok((endpoint, self.final_block(endpoint, &self.head(endpoint, is_checked)?)?))
+impl View<'_> {
+    /// Returns how the slot's nonce was used, once a quorum shows the same use as final and no endpoint shows another.
+    pub(crate) fn usage(&self, slot: &Slot, searches: &mut Searches) -> anyhow::Result<Option<Usage>> {
+        let subject = format!("nonce {} of {}", slot.place.nonce, slot.place.from.0);
+        let mut undecided = Vec::new();
+        let answers = self.witnesses.ask(|witness| {
+            let bounds = searches.entry(slot.key()).or_default().entry(witness.endpoint.name().into());
+            let bounds = bounds.or_insert(Bounds { searched: slot.unused_at, used_at: None });
+            let usage = usage(witness.endpoint, witness.final_block, slot, bounds)?;
+            undecided.extend(usage.is_none().then(|| witness.clone()));
+            Ok(usage)
         });
-        let blocks = blocks.collect::<anyhow::Result<_>>();
-        blocks.map(FinalBlocks).context("no payment becomes final until every endpoint in `rpc` answers")
+
+        let quorum = match answers.iter().find_map(|(name, answer)| Some((name, answer.as_ref().ok()?))) {
+            Some((name, Usage::Transaction(executed))) => {
+                if let Some(other) = undecided.iter().find(|witness| denies(witness, slot, executed)) {
+                    return Err(disagreement(name, other.endpoint.name(), &subject).into());
+                }
+                self.witnesses.quorum
+            }
+            // The one endpoint that is missing might have the transaction.
+            Some((_, Usage::Untraced)) => Quorum::new(None, answers.len())?,
+            None => self.witnesses.quorum,
+        };
+        Ok(agree(quorum, &subject, answers)?)
     }
 }
 
-impl FinalBlocks<'_> {
-    /// Returns how the slot's nonce was used, once every endpoint shows the same use as final.
-    pub(crate) fn usage(&self, slot: &Slot, searches: &mut Searches) -> anyhow::Result<Option<Usage>> {
-        let mut agreed: Option<(&str, Usage)> = None;
-        for (endpoint, final_block) in &self.0 {
-            let bounds = searches.entry(slot.key()).or_default().entry(endpoint.name().into());
-            let bounds = bounds.or_insert(Bounds { searched: slot.unused_at, used_at: None });
-            let Some(usage) = usage(endpoint, *final_block, slot, bounds)? else {
-                return Ok(None);
-            };
-            if let Some((other, earlier)) = &agreed {
-                let name = endpoint.name();
-                let (from, nonce) = slot.key();
-                ensure!(
-                    *earlier == usage,
-                    "endpoints {other} and {name} disagree about nonce {nonce} of {from}; remove the faulty one from `rpc`"
-                );
-            }
-            agreed = Some((endpoint.name(), usage));
-        }
-        Ok(agreed.map(|(_, usage)| usage))
-    }
+/// Whether a witness has the transaction's block, final or not, and shows something else in it.
+fn denies(witness: &Witness, slot: &Slot, executed: &Executed) -> bool {
+    let block = executed.inclusion.block;
+    let mut bounds = Bounds { searched: block.saturating_sub(1), used_at: None };
+    let claimed = Some(Usage::Transaction(executed.clone()));
+    block <= witness.head.latest.number
+        && usage(witness.endpoint, block, slot, &mut bounds).is_ok_and(|shown| shown != claimed)
 }
 
 fn usage(endpoint: &Endpoint, final_block: u64, slot: &Slot, bounds: &mut Bounds) -> anyhow::Result<Option<Usage>> {
@@ -127,12 +128,12 @@ fn usage(endpoint: &Endpoint, final_block: u64, slot: &Slot, bounds: &mut Bounds
             used_at.number.0 <= final_block
         }
     };
-    let transaction = match search(endpoint, (from, nonce), &mut bounds.searched, final_block)? {
-        Search::Found(transaction) => transaction,
+    let (transaction, block) = match search(endpoint, (from, nonce), &mut bounds.searched, final_block)? {
+        Search::Found { transaction, block } => (transaction, block),
         Search::Absent if is_use_final => return Ok(Some(Usage::Untraced)),
         Search::Absent | Search::Unfinished => return Ok(None),
     };
-    let receipt = receipt(endpoint, transaction.hash.0)?.with_context(|| {
+    let receipt = receipt_in(endpoint, block, transaction.hash.0).with_context(|| {
         let name = endpoint.name();
         let hash = transaction.hash.0;
         format!("endpoint {name} has no receipt of the final transaction {hash}; wait for it, or replace it in `rpc`")
@@ -173,7 +174,7 @@ fn search(endpoint: &Endpoint, key: (Address, u64), searched: &mut u64, last: u6
     for number in (searched.saturating_add(1)..=used_at).take(BLOCKS_PER_PASS) {
         let block: Block = endpoint.call("eth_getBlockByNumber", json!([Quantity(number), true]))?;
         if let Some(transaction) = block.transactions.into_iter().find(is_wanted) {
-            return Ok(Search::Found(Box::new(transaction)));
+            return Ok(Search::Found { transaction: Box::new(transaction), block: number });
         }
         *searched = number;
     }
@@ -182,12 +183,23 @@ fn search(endpoint: &Endpoint, key: (Address, u64), searched: &mut u64, last: u6
 
 /// The receipt of any signed version, because an older one may have been mined.
 pub(super) fn own_receipt(endpoint: &Endpoint, slot: &Slot) -> Result<Option<Receipt>, RpcError> {
-    slot.signed().filter_map(Version::hash).find_map(|hash| receipt(endpoint, hash).transpose()).transpose()
+    indexed_receipt(endpoint, &slot.signed().filter_map(Version::hash).collect::<Vec<_>>())
 }
 
-fn receipt(endpoint: &Endpoint, hash: B256) -> Result<Option<Receipt>, RpcError> {
-    let receipt: Option<Receipt> = endpoint.call("eth_getTransactionReceipt", json!([Text(hash)]))?;
-    Ok(receipt.filter(|receipt| receipt.transaction_hash.0 == hash))
+/// Only an outage is an error, because geth refuses every unknown hash while it builds its index.
+fn indexed_receipt(endpoint: &Endpoint, hashes: &[B256]) -> Result<Option<Receipt>, RpcError> {
+    let calls: Vec<_> = hashes.iter().map(|hash| ("eth_getTransactionReceipt", json!([Text(*hash)]))).collect();
+    let mut receipts = endpoint.batch::<Option<Receipt>>(&calls)?.into_iter().flatten().flatten();
+    Ok(receipts.find(|receipt| hashes.contains(&receipt.transaction_hash.0)))
+}
+
+/// A block keeps its receipts after its transactions have left the endpoint's index.
+fn receipt_in(endpoint: &Endpoint, block: u64, hash: B256) -> anyhow::Result<Receipt> {
+    if let Some(receipt) = indexed_receipt(endpoint, &[hash])? {
+        return Ok(receipt);
+    }
+    let receipts: Vec<Receipt> = endpoint.call("eth_getBlockReceipts", json!([Quantity(block)]))?;
+    receipts.into_iter().find(|receipt| receipt.transaction_hash.0 == hash).context("its block's receipts lack it")
 }
 
 impl Receipt {

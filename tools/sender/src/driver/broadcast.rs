@@ -70,7 +70,7 @@ impl Driver<'_> {
         let chain = self.chain.clone();
         let mut is_accepted = false;
         let mut errors = Vec::new();
-        for endpoint in chain.checked_endpoints() {
+        for endpoint in chain.answering_endpoints() {
             // Each endpoint can take seconds, in which a cancellation or a freeze may arrive.
             if let Some(notice) = self.reason_to_withhold(version)? {
                 return Ok((!is_accepted).then_some(Refusal { cause: Cause::Withheld, notice }));

@@ -1,13 +1,11 @@
 //! Follows slots into blocks, closes those that are final, and reports the outcomes to the cluster.
 
-use super::{CALLS_MAX, Driver, UNMINED_MAX, is_due};
+use super::{CALLS_MAX, Driver, Key, UNMINED_MAX};
 use crate::chain::View;
 use crate::payment::{Payment, State};
 use crate::slot::{Origin, Pace, Signature, Slot, Usage, Version};
 use anyhow::Context as _;
 use futures_util::future::join_all;
-use std::collections::BTreeSet;
-use std::time::Instant;
 use tally_cli_support::clock::now;
 use tally_client::{ClientError, Exit};
 use tally_domain::outcome::Progress as Outcome;
@@ -18,18 +16,9 @@ const REPORT_PAUSE_MS: u64 = 60_000;
 impl Driver<'_> {
     /// Notes which versions have entered a block, and which a reorganisation has removed from one.
     pub(super) fn observe(&mut self, view: &View) -> anyhow::Result<()> {
-        // Hundreds of swept addresses may wait for finality, and only a reorganisation changes anything for them.
-        let reads_all = is_due(self.observe_all_at);
-        let is_resting = |slot: &Slot| {
-            !self.config.names(&slot.place.path) && slot.mined.is_some_and(|mined| mined.block > view.final_block)
-        };
-        let active = self.slots.values().filter(|slot| reads_all || !is_resting(slot));
-        for from in active.map(|slot| slot.place.from.0).collect::<BTreeSet<_>>() {
+        for from in self.take_turns(view) {
             view.resume();
             self.tolerate(|driver| driver.counts(view, from))?;
-        }
-        if reads_all {
-            self.observe_all_at = Some(Instant::now() + self.config.slow_interval());
         }
         let stale: Vec<_> = self.observed().filter(|s| self.is_mined(s) != s.mined.is_some()).cloned().collect();
         for slot in stale {
@@ -46,29 +35,31 @@ impl Driver<'_> {
         let may_be_final =
             |slot: &&Slot| self.is_mined(slot) && slot.mined.is_none_or(|mined| mined.block <= view.final_block);
         let candidates: Vec<_> = self.slots.values().filter(may_be_final).map(Slot::key).collect();
-        if candidates.is_empty() {
-            return Ok(());
-        }
-        let chain = self.chain.clone();
-        view.resume();
-        let Some(blocks) = self.tolerate(|_| chain.final_blocks())? else { return Ok(()) };
-        let mut waiting = None;
         let mut closed = 0;
-        for key @ (from, _) in candidates {
-            // A nonce is not final before the ones below it.
-            let Some(slot) = self.slots.get(&key).filter(|_| waiting != Some(from) && closed < UNMINED_MAX).cloned()
-            else {
-                continue;
-            };
-            view.resume();
-            let Some(usage) = self.tolerate(|driver| blocks.usage(&slot, &mut driver.searches))?.flatten() else {
-                waiting = Some(from);
-                continue;
-            };
-            if self.tolerate(|driver| driver.close(slot, &usage))?.is_some() {
-                closed += 1;
+        for of_address in candidates.chunk_by(|one, next| one.0 == next.0) {
+            for (position, key) in of_address.iter().enumerate() {
+                let Some(slot) = self.slots.get(key).filter(|_| closed < UNMINED_MAX).cloned() else { break };
+                view.resume();
+                match view.usage(&slot, &mut self.searches) {
+                    Ok(Some(usage)) => match self.close(slot, &usage) {
+                        Ok(()) => closed += 1,
+                        Err(error) => self.leave_unsettled(&[*key], error)?,
+                    },
+                    // A nonce is not final before the ones below it.
+                    Ok(None) => break,
+                    Err(error) => {
+                        self.leave_unsettled(of_address.split_at(position).1, error)?;
+                        break;
+                    }
+                }
             }
         }
+        Ok(())
+    }
+
+    fn leave_unsettled(&mut self, keys: &[Key], error: anyhow::Error) -> anyhow::Result<()> {
+        let notice = self.note_problem(error)?;
+        self.unsettled.extend(keys.iter().map(|key| (*key, notice.clone())));
         Ok(())
     }
 
