@@ -1,5 +1,6 @@
 """Deposits on an EVM chain: a ledger that credits each `final` event gets what has arrived, once."""
 
+import functools
 import sys
 import unittest
 from typing import Any
@@ -40,14 +41,14 @@ def summary(event: Any) -> str:
     return f"{data.get('cause') or event['type'].split('.')[2]} {data['amount']} {data['asset']}"
 
 
-class Deposits(unittest.TestCase):
-    key: Key
+@functools.cache
+def customers_key() -> Key:
+    return Key("customers")
 
-    @classmethod
-    def setUpClass(cls) -> None:
-        cls.key = Key("customers")
 
+class DepositTest(unittest.TestCase):
     def setUp(self) -> None:
+        self.key = customers_key()
         self.chain = self.enterContext(Anvil())
         self.place(DISPERSE, "tools/devtools/src/dev/chain/Disperse.hex")
         self.alice = self.key.address("m/0/1")
@@ -88,6 +89,8 @@ class Deposits(unittest.TestCase):
     def finals(self) -> dict[str, Any]:
         return {event["id"]: event["data"] for event in self.events if event["type"] == "tally.deposit.final.v1"}
 
+
+class Deposits(DepositTest):
     def test_only_what_arrives_is_credited_and_a_lost_state_file_repeats_it(self) -> None:
         chain = self.chain
         receipt = chain.transact(**transfer(self.alice, 700 * TOKEN))
@@ -172,8 +175,8 @@ class Deposits(unittest.TestCase):
         self.chain.transact(**transfer(self.alice, 3 * TOKEN))
         self.chain.transact(**transfer(self.bob, 4 * TOKEN))
         self.call(DISPERSE, "disperseEther(address[],uint256[])", [self.alice], [ETHER], value=ETHER)
-        self.assert_outcomes("final 3 USDC", "amount_mismatch 8 USDC")
-        self.assert_outcomes("unexplained_increase 1 ETH")
+        self.assert_outcomes("final 3 USDC")
+        self.assert_outcomes("amount_mismatch 8 USDC", "possible_repeat 1 ETH")
         self.assert_outcomes()
 
     def test_a_rescan_does_not_credit_what_a_person_has_reviewed(self) -> None:
@@ -181,6 +184,7 @@ class Deposits(unittest.TestCase):
         self.assert_outcomes("final 1 USDC")
         proxy = self.use_proxy()
         proxy.rewrite["eth_getLogs"] = lambda *_: []
+        proxy.rewrite["eth_getTransactionReceipt"] = lambda _, receipt: receipt | {"logs": []}
         self.chain.transact(**transfer(self.alice, 2 * TOKEN))
         self.assert_outcomes()
         self.assert_outcomes("unexplained_increase 2 USDC")
@@ -210,7 +214,7 @@ class Deposits(unittest.TestCase):
             blocks = range(int(params[0]["fromBlock"], 16), int(params[0]["toBlock"], 16) + 1)
             place = {name: plain[name] for name in ("blockHash", "blockNumber", "transactionHash")}
             logs += [logged["logs"][0] | place] if int(plain["blockNumber"], 16) in blocks else []
-            # An endpoint may repeat logs, and the balance check does not delay a coin.
+            # An endpoint may repeat logs.
             return logs + [log | {"removed": True} for log in logs]
 
         self.reconciler.config["chain"][0]["id"] = f"eip155:{TWIN_CHAIN}"

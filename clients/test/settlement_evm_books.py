@@ -98,7 +98,7 @@ class Books(ChainTest):
 
     def test_a_node_without_old_state_is_enough_but_one_without_balances_is_not(self) -> None:
         def prune(params: list[Any]) -> None:
-            if int(params[1], 16) <= self.chain.head() - kept_blocks:
+            if params[1] != "latest" and int(params[1], 16) <= self.chain.head() - kept_blocks:
                 raise RpcError(-32000, "missing trie node")
 
         self.use_proxy().before["eth_call"] = prune

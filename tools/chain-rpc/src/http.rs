@@ -7,6 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
+use std::io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -21,6 +22,7 @@ const MAX_RESPONSE_BYTES: u64 = 64 << 20;
 /// An unreachable host should be reported much sooner than a slow query is abandoned.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
+type Headers<'a> = [(&'a str, String)];
 type Reply = ureq::http::Response<ureq::Body>;
 
 /// The time allowed for one request.
@@ -36,6 +38,20 @@ pub struct Http {
     agent: Agent,
     url: Zeroizing<String>,
     credentials: Option<Credentials>,
+}
+
+/// Why a message was not accepted.
+#[derive(Debug, thiserror::Error)]
+pub enum SendError {
+    /// The connection ended without an answer.
+    #[error("the receiver closed the connection")]
+    Closed,
+    /// The answer had this status and `Retry-After`.
+    #[error("the receiver answered with HTTP status {0}, and asks for a pause of {1:.0?}")]
+    Postponed(u16, Duration),
+    /// Any other cause.
+    #[error("{0}")]
+    Failed(String),
 }
 
 pub(crate) struct Response {
@@ -84,19 +100,26 @@ impl Http {
     }
 
     /// Posts a message, and succeeds on a status of 2xx.
-    pub fn notify(&self, media: &str, headers: &[(&str, String)], body: &str, timeout: Duration) -> Result<(), String> {
-        let status = self.send(media, headers, body.as_bytes(), timeout)?.status();
-        if status.is_success() { Ok(()) } else { Err(format!("the receiver answered with HTTP status {status}")) }
+    pub fn notify(&self, media: &str, headers: &Headers, body: &str, wait: Duration) -> Result<(), SendError> {
+        let reply = self.send(media, headers, body.as_bytes(), wait)?;
+        match (reply.status(), retry_after(reply.headers())) {
+            (status, _) if status.is_success() => Ok(()),
+            (status, Some(pause)) => Err(SendError::Postponed(status.as_u16(), pause)),
+            (status, None) => Err(SendError::Failed(format!("the receiver answered with HTTP status {status}"))),
+        }
     }
 
     /// Posts a message, and returns the response with any status.
-    pub fn send(&self, media: &str, headers: &[(&str, String)], body: &[u8], wait: Duration) -> Result<Reply, String> {
+    pub fn send(&self, media: &str, headers: &Headers, body: &[u8], wait: Duration) -> Result<Reply, SendError> {
         let mut secrets = Secrets::default();
         secrets.add_url(&self.url);
         let request = self.agent.post(self.url.as_str()).content_type(media);
         let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, value));
         let sent = request.config().timeout_global(Some(wait)).build().send(body);
-        sent.map_err(|error| failure(error, &secrets).message)
+        sent.map_err(|error| match error {
+            ureq::Error::Io(e) if matches!(e.kind(), BrokenPipe | ConnectionReset | UnexpectedEof) => SendError::Closed,
+            error => SendError::Failed(failure(error, &secrets).message),
+        })
     }
 
     pub(crate) fn has_same_url(&self, other: &Self) -> bool {

@@ -25,7 +25,7 @@ pub use config::{ConfigError, EndpointConfig, read_secret, read_url};
 pub use endpoint::Endpoint;
 pub use error::{Kind, RpcError};
 pub use heads::{Head, HeadError, HeadReader, TIP_BLOCKS};
-pub use http::Http;
+pub use http::{Http, SendError};
 pub use numbers::Satoshis;
 pub use pace::Clock;
 pub use quorum::{NoAgreement, Quorum};

@@ -8,8 +8,10 @@
 
 use crate::config::KeyOnChain;
 use crate::declared::Plan;
+use crate::deposits::Wait;
 use crate::model::{Doubt, Unwatched, WatchedKey};
 use rusqlite::Connection;
+use std::collections::BTreeMap;
 use tally_domain::balances::Balance;
 use tally_domain::{DerivationPath, KeyName, UnixMillis};
 use tally_policy::Bundle;
@@ -66,7 +68,13 @@ pub(crate) trait Chain {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scanned {
     All,
-    Part { blocks_left: u64 },
+    /// It has, but earlier blocks are being scanned again.
+    Heads {
+        blocks_left: u64,
+    },
+    Part {
+        blocks_left: u64,
+    },
 }
 
 /// The balance of one asset on one address.
@@ -93,8 +101,12 @@ pub(crate) struct Coverage {
     /// Empty unless an endpoint is missing, lags or disagrees.
     pub(crate) doubts: Vec<Doubt>,
     pub(crate) unwatched: Vec<Unwatched>,
-    /// The number of deposits in final blocks whose events are held back.
-    pub(crate) waiting_deposits: u64,
+    /// Weaknesses that do not change the verdict.
+    pub(crate) warnings: Vec<String>,
+    /// For each endpoint, by how many blocks its head is behind the highest one. `None` if it has not answered.
+    pub(crate) lags: BTreeMap<String, Option<u64>>,
+    /// The numbers of deposits in final blocks whose events are held back. None is zero.
+    pub(crate) waiting_deposits: BTreeMap<Wait, u64>,
     /// The watcher adds this.
     pub(crate) plan: Plan,
 }

@@ -10,6 +10,7 @@ use crate::chain::is_evm;
 use anyhow::{Context as _, bail, ensure};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,6 +43,7 @@ pub(crate) struct Config {
     pub(crate) auditor: PathBuf,
     pub(crate) profiles: Vec<PathBuf>,
     pub(crate) interval: Duration,
+    pub(crate) monitor_listen: Option<SocketAddr>,
     /// A program and its arguments, or empty.
     pub(crate) on_alert: Vec<String>,
     pub(crate) chains: Vec<ChainConfig>,
@@ -116,6 +118,7 @@ struct File {
     profiles: Vec<PathBuf>,
     #[serde(default, deserialize_with = "some_duration")]
     interval: Option<Duration>,
+    monitor_listen: Option<SocketAddr>,
     #[serde(default)]
     on_alert: Vec<String>,
     #[serde(default)]
@@ -221,6 +224,7 @@ impl Config {
             auditor: dir.join(file.auditor),
             profiles: file.profiles.iter().map(|profile| dir.join(profile)).collect(),
             interval: file.interval.unwrap_or(INTERVAL_DEFAULT),
+            monitor_listen: file.monitor_listen,
             on_alert: file.on_alert,
             chains,
             keys,

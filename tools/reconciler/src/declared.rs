@@ -88,7 +88,7 @@ fn unreported_deposits(chain: &str, key: &KeyOnChain, declared: &[PathRange]) ->
     (!key.deposits.is_empty() && !paths.is_empty()).then_some(Unwatched { subject, detail })
 }
 
-fn intersect(ranges: &[PathRange], others: &[PathRange]) -> Vec<PathRange> {
+pub(crate) fn intersect(ranges: &[PathRange], others: &[PathRange]) -> Vec<PathRange> {
     subtract(ranges, &subtract(ranges, others))
 }
 
@@ -102,7 +102,7 @@ fn add(paths: &mut Vec<PathRange>, range: &PathRange, room: &mut u64) {
     }
 }
 
-fn subtract(ranges: &[PathRange], others: &[PathRange]) -> Vec<PathRange> {
+pub(crate) fn subtract(ranges: &[PathRange], others: &[PathRange]) -> Vec<PathRange> {
     others.iter().fold(ranges.to_vec(), |rest, other| rest.iter().flat_map(|range| range.without(other)).collect())
 }
 

@@ -5,9 +5,11 @@
 
 mod journal;
 mod list;
+mod wait;
 mod webhooks;
 
 pub(crate) use list::List;
+pub(crate) use wait::Wait;
 pub(crate) use webhooks::Deliveries;
 
 use crate::model::{Finding, FindingKind};
@@ -24,7 +26,8 @@ pub(crate) const TABLES: &str = "
     CREATE INDEX IF NOT EXISTS deposits_by_block ON deposits (chain, is_final, block);
     CREATE TABLE IF NOT EXISTS deposit_events (
         row INTEGER PRIMARY KEY, id TEXT NOT NULL UNIQUE, cursor TEXT NOT NULL UNIQUE, time_ms INTEGER NOT NULL,
-        body TEXT NOT NULL);";
+        body TEXT NOT NULL);
+    CREATE INDEX IF NOT EXISTS reviews ON deposit_events (body ->> '$.data.cause') WHERE instr(id, 'review');";
 
 /// Funds that have arrived at a customer's address. The fields are the `data` of its events.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,35 +1,49 @@
 //! Reconciles an EVM chain.
 //!
 //! Every endpoint is scanned separately, so that none can hide a signature that another shows. A block's records take
-//! effect only when all endpoints show the same ones and call the block final.
+//! effect only when a quorum of endpoints shows the same ones and calls the block final, and none contradicts.
 
 mod agree;
+mod arrivals;
 mod balances;
+mod books;
+mod changes;
+mod coins;
 mod comparison;
 mod customers;
+mod decimals;
 mod deposits;
 mod derive;
 mod flows;
 mod follow;
 mod heads;
+mod increases;
 mod lanes;
 mod lookout;
 mod nonces;
 mod permits;
+mod reader;
 mod readings;
+mod receipts;
 mod records;
 mod requests;
+mod reread;
 mod settle;
 mod sightings;
 mod store;
 mod tokens;
+mod traces;
+mod upgrade;
+mod view;
 mod watch;
+mod witnesses;
 
-pub(crate) use readings::has_asset;
+pub(crate) use books::has_asset;
 pub(crate) use settle::settle_unknown_again;
 
 use crate::chain::{AddressBalance, Chain, Coverage, Pass, Scanned};
 use crate::config::{ChainConfig, KeyOnChain};
+use crate::deposits::Wait;
 use crate::model::{Doubt, Finding, FindingKind};
 use crate::state;
 use alloy_primitives::{Address, B256};
@@ -40,6 +54,7 @@ use rusqlite::Connection;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use store::Store;
+use tally_chain_rpc::{HeadReader, Quorum};
 use tally_domain::KeyName;
 use tally_domain::balances::Balance;
 use watch::Watch;
@@ -48,12 +63,13 @@ pub(crate) struct EvmChain {
     config: ChainConfig,
     chain_id: u64,
     sources: Vec<Source>,
-    /// The highest head of the previous pass.
-    previous_head: Option<u64>,
+    heads: HeadReader,
     /// `None` before the first scan, and after an error that may have left it different from the database.
     watch: Option<Watch>,
     doubts: Doubts,
     balances: balances::Snapshots,
+    decimals: decimals::Decimals,
+    waiting_deposits: BTreeMap<Wait, u64>,
 }
 
 /// The doubts of one pass. Only the first one of each subject is kept.
@@ -68,6 +84,9 @@ struct Scan<'a> {
     sources: &'a [Source],
     watch: &'a Watch,
     doubts: &'a Doubts,
+    quorum: Quorum,
+    config: &'a ChainConfig,
+    decimals: &'a decimals::Decimals,
 }
 
 impl EvmChain {
@@ -75,14 +94,19 @@ impl EvmChain {
         store::create_tables(db)?;
         Store::new(db, &config.id).upgrade()?;
         let chain_id = config.id.strip_prefix("eip155:").and_then(|id| id.parse().ok());
+        let chain_id = chain_id.with_context(|| format!("`{}` is not an EVM chain such as eip155:1", config.id))?;
+        let sources: Vec<_> = config.open_endpoints()?.into_iter().map(Source::new).collect();
+        let endpoints = sources.iter().map(|source| source.endpoint.clone());
         Ok(Self {
-            chain_id: chain_id.with_context(|| format!("`{}` is not an EVM chain such as eip155:1", config.id))?,
-            sources: config.open_endpoints()?.into_iter().map(Source::new).collect(),
+            chain_id,
+            heads: HeadReader::new(endpoints, chain_id, config.confirmations),
+            sources,
             config,
-            previous_head: None,
             watch: None,
             doubts: Doubts::default(),
             balances: balances::Snapshots::default(),
+            decimals: decimals::Decimals::default(),
+            waiting_deposits: BTreeMap::new(),
         })
     }
 
@@ -95,10 +119,17 @@ impl EvmChain {
         let store = Store::new(pass.db, &self.config.id);
         let mut watch = Watch::update(self.watch.take(), store, &self.config, pass, &self.doubts)?;
         requests::read_new(store, &mut watch, pass.keys)?;
-        let keys = &self.config.keys;
-        store.atomically(|| customers::update(store, keys, &watch))?;
-        let watch = self.watch.insert(watch);
-        step(&Scan { store, chain_id: self.chain_id, keys, sources: &self.sources, watch, doubts: &self.doubts })
+        step(&Scan {
+            store,
+            chain_id: self.chain_id,
+            keys: &self.config.keys,
+            sources: &self.sources,
+            watch: self.watch.insert(watch),
+            doubts: &self.doubts,
+            quorum: self.config.quorum,
+            config: &self.config,
+            decimals: &self.decimals,
+        })
     }
 }
 
@@ -109,8 +140,7 @@ impl Chain for EvmChain {
 
     fn read_heads(&mut self) -> anyhow::Result<()> {
         self.doubts = Doubts::default();
-        self.previous_head =
-            heads::read(&mut self.sources, &self.config, self.chain_id, self.previous_head, &self.doubts);
+        heads::read(&self.heads, &mut self.sources, &self.config, &self.doubts);
         Ok(())
     }
 
@@ -119,20 +149,20 @@ impl Chain for EvmChain {
     }
 
     fn scan(&mut self, pass: &Pass<'_>) -> anyhow::Result<Scanned> {
-        let blocks_left = self.with_scan(pass, |scan| scan.advance())?;
-        Ok(if blocks_left == 0 { Scanned::All } else { Scanned::Part { blocks_left } })
+        self.with_scan(pass, |scan| scan.advance())
     }
 
     fn settle(&mut self, pass: &Pass<'_>, has_all_logs: &dyn Fn(&KeyName) -> bool) -> anyhow::Result<()> {
-        self.with_scan(pass, |scan| {
+        self.waiting_deposits = self.with_scan(pass, |scan| {
             scan.judge_tokens(has_all_logs)?;
             scan.settle_requests()?;
             scan.report_deposits(has_all_logs)
-        })
+        })?;
+        Ok(())
     }
 
     fn balances(&mut self, pass: &Pass<'_>, each: &mut dyn FnMut(AddressBalance)) -> anyhow::Result<Vec<Balance>> {
-        self.balances.read(Store::new(pass.db, &self.config.id), &self.sources, pass.bundle, each)
+        self.balances.read(Store::new(pass.db, &self.config.id), &self.sources, &self.config, pass.bundle, each)
     }
 
     fn are_balances_checked(&self, db: &Connection, block: u64) -> anyhow::Result<bool> {
@@ -157,44 +187,49 @@ impl Chain for EvmChain {
             final_block: store.last_block(Lane::Tip, store::AGREED)?.map(|block| block.number),
             endpoints: answered.map(|source| source.name().to_owned()).collect(),
             doubts,
-            unwatched: store.missing_openings()?,
-            waiting_deposits: store.waiting_arrivals()?,
+            unwatched: store.books()?.missing_openings(store.chain),
+            warnings: [self.decimals.warnings(), store.trace_warnings()?].concat(),
+            lags: heads::lags(&self.sources),
+            waiting_deposits: self.waiting_deposits.clone(),
             ..Coverage::default()
         })
     }
 }
 
 impl Scan<'_> {
-    /// Does a bounded part of the scan, and returns roughly how many blocks are left.
-    fn advance(&self) -> anyhow::Result<u64> {
-        let mut blocks_left = u64::from(self.watch.is_deriving);
-        let mut common = None;
-        for lane in [Lane::Tip, Lane::Past] {
-            let Some(position) = self.store.lane(lane)? else { continue };
-            let mut lane_left = 0;
-            for source in self.sources {
-                match self.follow(lane, position, source) {
-                    // The pass ends here, so that nothing delays the freeze.
-                    Ok(progress) if progress.has_sighting => return Ok(progress.blocks_left.max(1)),
-                    Ok(progress) => lane_left = lane_left.max(progress.blocks_left),
-                    Err(error) => source.fail(self.store.chain, self.doubts, &error),
-                }
-            }
-            let agreement = self.agree(lane, position)?;
-            blocks_left += lane_left.max(agreement.blocks_left);
-            common = common.or(agreement.common.filter(|_| lane == Lane::Tip));
-        }
-        self.read_start_times()?;
-        match common {
-            Some(common) if blocks_left == 0 && self.store.lane(Lane::Past)?.is_none() => {
-                Ok(self.check_books(common)? + self.check_nonces(common)?)
-            }
-            _ => Ok(blocks_left),
-        }
-    }
+    /// Does a bounded part of the scan.
+    fn advance(&self) -> anyhow::Result<Scanned> {
+        self.store.forget_finished_traces()?;
 
-    fn is_every_endpoint_working(&self) -> bool {
-        self.sources.iter().all(|source| source.head().is_some())
+        // A sighting ends the pass, so that nothing delays the freeze.
+        let tip = self.advance_lane(Lane::Tip)?;
+        if tip.has_sighting {
+            return Ok(Scanned::Part { blocks_left: tip.blocks_left.max(1) });
+        }
+        let past = self.advance_lane(Lane::Past)?;
+        if past.has_sighting {
+            return Ok(Scanned::Part { blocks_left: past.blocks_left.max(1) });
+        }
+
+        self.store.atomically(|| self.store.finish_rescan())?;
+        self.read_start_times()?;
+        self.check_decimals();
+        self.check_coin_transfers();
+
+        let mut left = tip.blocks_left + u64::from(self.watch.is_deriving);
+        if let Some(common) = tip.common.filter(|_| left == 0) {
+            self.read_awaited_balances()?;
+            left += self.check_books(common)?;
+            if self.store.lane(Lane::Past)?.is_none() {
+                left += self.check_nonces(common)?;
+            }
+        }
+
+        Ok(match (left, past.blocks_left) {
+            (0, 0) => Scanned::All,
+            (0, blocks_left) => Scanned::Heads { blocks_left },
+            _ => Scanned::Part { blocks_left: left + past.blocks_left },
+        })
     }
 
     /// Records a finding about a watched address. `cause` identifies it among those of the address.

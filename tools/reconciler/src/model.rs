@@ -128,10 +128,12 @@ pub(crate) enum FindingKind {
     SharedTransaction,
     /// A reorganisation has removed a deposit that was final.
     RemovedDeposit,
+    /// Blocks were skipped, or old balances are gone, so it is unknown what customers have deposited.
+    UncertainDeposits,
 }
 
 impl FindingKind {
-    const ALL: [Self; 10] = [
+    const ALL: [Self; 11] = [
         Self::UnexplainedTransaction,
         Self::TokenOutflow,
         Self::Audit,
@@ -142,6 +144,7 @@ impl FindingKind {
         Self::BalanceShortfall,
         Self::SharedTransaction,
         Self::RemovedDeposit,
+        Self::UncertainDeposits,
     ];
 
     /// The name in the configuration, the report and the state file.
@@ -157,6 +160,7 @@ impl FindingKind {
             Self::BalanceShortfall => "balance_shortfall",
             Self::SharedTransaction => "shared_transaction",
             Self::RemovedDeposit => "removed_deposit",
+            Self::UncertainDeposits => "uncertain_deposits",
         }
     }
 

@@ -77,6 +77,16 @@ pub(crate) enum Progress {
     Failed(String),
 }
 
+impl Progress {
+    fn after(scanned: Option<Scanned>) -> Self {
+        match scanned {
+            None => Self::Starting,
+            Some(Scanned::All) => Self::Current,
+            Some(Scanned::Heads { blocks_left } | Scanned::Part { blocks_left }) => Self::CatchingUp { blocks_left },
+        }
+    }
+}
+
 impl ChainStatus {
     /// The doubts that deserve an alert. A short catch-up does not.
     pub(crate) fn doubts(&self, interval: Duration) -> Vec<Doubt> {
@@ -181,7 +191,9 @@ impl Watcher {
         // New balances are published after a pass has checked them, so that no report shows a loss without its finding.
         if self.shared.follows {
             loop {
-                let holdings = received.recv_timeout(self.shared.interval());
+                let is_rescanning = matches!(self.status.lock().progress, Progress::CatchingUp { .. });
+                let pause = if is_rescanning { Duration::ZERO } else { self.shared.interval() };
+                let holdings = received.recv_timeout(pause);
                 self.catch_up(&mut instance);
                 if let Ok(holdings) = holdings {
                     self.publish(|status| status.holdings = Some(Arc::new(holdings)));
@@ -206,18 +218,20 @@ impl Watcher {
         Ok(())
     }
 
-    /// Runs passes until the chain is current, or one fails. Returns the last view of the logs.
+    /// Runs passes until the chain is current, or one fails. A follower does not wait for a rescan. Returns the last view
+    /// of the logs.
     fn catch_up(&self, instance: &mut Instance) -> Option<View> {
         loop {
             let mut view = None;
             let result = without_panic(|| self.pass(instance, &mut view));
             let coverage = view.as_ref().map(|view| without_panic(|| coverage(instance, view))).transpose();
+            let follows_heads = self.shared.follows && matches!(result, Ok(Some(Scanned::Heads { .. })));
             let (progress, coverage) = match (result, coverage) {
-                (Ok(progress), Ok(coverage)) => (progress, coverage),
+                (Ok(scanned), Ok(coverage)) => (Progress::after(scanned), coverage),
                 (Err(error), Ok(coverage)) => (Progress::Failed(error_chain(&error)), coverage),
                 (Err(error), Err(_)) | (Ok(_), Err(error)) => (Progress::Failed(error_chain(&error)), None),
             };
-            let is_done = matches!(progress, Progress::Current | Progress::Failed(_));
+            let is_done = follows_heads || matches!(progress, Progress::Current | Progress::Failed(_));
             self.publish(|status| {
                 status.progress = progress;
                 status.keys = instance.config.keys.iter().map(|key| key.name.clone()).collect();
@@ -234,14 +248,15 @@ impl Watcher {
         }
     }
 
-    fn pass(&self, instance: &mut Instance, view: &mut Option<View>) -> anyhow::Result<Progress> {
+    /// Returns `None` while the logs are still being read.
+    fn pass(&self, instance: &mut Instance, view: &mut Option<View>) -> anyhow::Result<Option<Scanned>> {
         instance.follow_settings(&self.shared)?;
         let heads = instance.chain.read_heads();
         let view = view.insert(self.read_logs(&Coverage::default())?);
         instance.follow_bundle(view)?;
         heads?;
         if view.is_catching_up {
-            return Ok(Progress::Starting);
+            return Ok(None);
         }
         let scanned = instance.chain.scan(&pass(&instance.db, view)?);
         // A scan that failed may still have recorded sightings, so they are judged first.
@@ -251,10 +266,7 @@ impl Watcher {
         let has_all_logs = |key: &KeyName| keys.iter().any(|k| k.key == *key) && !view.incomplete.contains_key(key);
         instance.chain.settle(&pass(&instance.db, view)?, &has_all_logs)?;
         self.shared.guard.lock().act()?;
-        Ok(match scanned {
-            Scanned::All => Progress::Current,
-            Scanned::Part { blocks_left } => Progress::CatchingUp { blocks_left },
-        })
+        Ok(Some(scanned))
     }
 
     /// Returns a view from a read of the logs that began after this call.
@@ -283,11 +295,7 @@ impl Watcher {
             if results.send(holdings).is_err() || !self.shared.follows {
                 return;
             }
-            let due = Instant::now() + self.shared.interval() * intervals;
-            std::thread::sleep(self.shared.interval().max(began.elapsed() * BALANCES_PAUSE_FACTOR));
-            while Instant::now() < due && self.status.lock().coverage.waiting_deposits == 0 {
-                std::thread::sleep(self.shared.interval());
-            }
+            std::thread::sleep((self.shared.interval() * intervals).max(began.elapsed() * BALANCES_PAUSE_FACTOR));
             view = without_panic(|| self.shared.guard.lock().refresh(began, &BTreeMap::new())).ok();
         }
     }

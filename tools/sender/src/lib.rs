@@ -7,7 +7,7 @@
 //!
 //! Three rules make each payment land at most once:
 //! 1. A transaction is on disk, with its nonce and its intent, before any node is asked to sign it.
-//! 2. A payment keeps its nonce until every endpoint shows the same final transaction with that nonce, or two nodes
+//! 2. A payment keeps its nonce until enough endpoints show the same final transaction with that nonce, or two nodes
 //!    confirm that nothing can ever be signed for it there.
 //! 3. Request IDs follow from the payment ID, so the cluster shows a request that the outbox has forgotten.
 

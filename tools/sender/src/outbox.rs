@@ -65,6 +65,7 @@ pub(crate) struct Queued {
     pub(crate) is_cancelled: bool,
     pub(crate) from_path: Option<String>,
     pub(crate) is_for_sweep: bool,
+    pub(crate) reason: Option<String>,
 }
 
 /// The unpaid payments with one kind, state and reason.
@@ -230,7 +231,8 @@ impl Outbox {
     /// The open payments without a nonce.
     pub(crate) fn queue(&self) -> anyhow::Result<Vec<Queued>> {
         let sql = "SELECT row, stage = 'aside', is_cancelled, terms ->> 'from_path',
-            ifnull(terms ->> 'kind' IN ('sweep', 'gas'), 0) FROM payments WHERE stage IN ('main', 'aside')";
+            ifnull(terms ->> 'kind' IN ('sweep', 'gas'), 0), progress ->> '$.notice.reason'
+            FROM payments WHERE stage IN ('main', 'aside')";
         self.rows(sql, [], |row| {
             Ok(Queued {
                 row: row.get(0)?,
@@ -238,6 +240,7 @@ impl Outbox {
                 is_cancelled: row.get(2)?,
                 from_path: row.get(3)?,
                 is_for_sweep: row.get(4)?,
+                reason: row.get(5)?,
             })
         })
     }

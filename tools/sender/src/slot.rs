@@ -146,6 +146,8 @@ pub(crate) struct Pace {
     pub(crate) waits_for: Option<u64>,
     /// Whether a slot that gets funding has been seen with all that it needs.
     pub(crate) has_funds: bool,
+    /// Whether its payments are stored as mined. `path` may have thousands of those, too many to read in each pass.
+    pub(crate) is_described: bool,
 }
 
 impl Pace {

@@ -9,3 +9,4 @@ mod numbers;
 mod quorum;
 mod server;
 mod settings;
+mod tokens;

@@ -1,6 +1,6 @@
 //! The derivation paths of a key that are watched.
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize, Serializer};
 use std::fmt;
 use std::ops::RangeInclusive;
 use tally_domain::DerivationPath;
@@ -101,6 +101,12 @@ impl TryFrom<String> for PathRange {
         let index = |path: &str| parse(path)?.steps().last().copied().ok_or_else(malformed);
         let indices = index(first)?..=index(&format!("{parent}/{last}"))?;
         if indices.is_empty() { Err(malformed()) } else { Ok(Self::Children { parent: parse(parent)?, indices }) }
+    }
+}
+
+impl Serialize for PathRange {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_str(self)
     }
 }
 

@@ -77,6 +77,7 @@ impl Triggers {
             | FindingKind::Bank
             | FindingKind::BalanceShortfall
             | FindingKind::RemovedDeposit
+            | FindingKind::UncertainDeposits
             | FindingKind::SharedTransaction => Action::Alert,
         }
     }

@@ -1,21 +1,21 @@
-//! Reads the balances of the watched addresses, each asset at one block that all endpoints agree on.
+//! Reads the balances of all watched addresses, and adds them up.
 
-use super::heads::{Source, TIP_BLOCKS};
-use super::lanes::FLOWS_AFTER;
+use super::heads::{Source, TIP_BLOCKS, is_stale};
+use super::reader::{Access, Owner, Reader, read_owner};
 use super::readings::READINGS_DROPPED;
-use super::store::{Int, Store, address};
+use super::store::Store;
+use super::view::View;
 use super::watch::{self, COIN, Unit};
 use crate::chain::AddressBalance;
+use crate::config::ChainConfig;
 use alloy_primitives::{Address, U256};
-use anyhow::{Context as _, ensure};
-use rusqlite::params;
+use anyhow::Context as _;
 use serde_json::json;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
-use tally_chain_rpc::RpcError;
-use tally_chain_rpc::evm::{self, ADDRESSES_AT_ONCE, BalanceReader, Quantity};
+use tally_chain_rpc::evm::{self, ADDRESSES_AT_ONCE};
+use tally_domain::KeyName;
 use tally_domain::balances::Balance;
-use tally_domain::{DerivationPath, KeyName};
 use tally_policy::Bundle;
 use tally_settlement::evm::{Header, Log, TRANSFER_TOPIC, TokenEvent};
 
@@ -30,22 +30,16 @@ const LOG_BLOCKS: u64 = 32;
 
 /// The last balances of each asset: a token, or the native coin.
 #[derive(Default)]
-pub(super) struct Snapshots(HashMap<Option<Address>, Snapshot>);
+pub(super) struct Snapshots(HashMap<Address, Snapshot>);
 
 struct Snapshot {
+    /// The block of the first part. Others were read at later blocks if a node has discarded its state meanwhile.
     block: Header,
-    /// When all addresses were last read.
+    /// When all addresses were last read, and under which revision of the books.
     read_at: Instant,
+    revision: u64,
     /// Every address that has been read. Balances of zero are included.
     amounts: HashMap<Address, U256>,
-}
-
-struct Owner {
-    address: Address,
-    key: KeyName,
-    path: DerivationPath,
-    /// Whether some blocks were scanned without it.
-    is_late: bool,
 }
 
 impl Snapshots {
@@ -53,87 +47,58 @@ impl Snapshots {
         &mut self,
         store: Store<'_>,
         sources: &[Source],
+        config: &ChainConfig,
         bundle: &Bundle,
         each: &mut dyn FnMut(AddressBalance),
     ) -> anyhow::Result<Vec<Balance>> {
-        // The join omits a key whose addresses are still being derived.
-        let query =
-            "SELECT address, key, path, is_late FROM evm_addresses JOIN evm_keys USING (chain, key) WHERE chain = ?1";
-        let owners = store.rows(query, &[], |row| {
-            let key = row.get_ref("key")?.as_str()?;
-            let path = row.get_ref("path")?.as_str()?;
-            Ok(Owner {
-                address: address(row, "address")?,
-                key: KeyName::parse(key)?,
-                path: DerivationPath::parse(path)?,
-                is_late: row.get("is_late")?,
-            })
-        })?;
-        if let Some(source) = sources.iter().find(|source| source.head().is_none()) {
-            anyhow::bail!("endpoint `{}` is not available", source.name());
-        }
-        let mut symbols = BTreeSet::new();
-        let mut totals = Vec::new();
+        let assets = watch::booked_assets(bundle, store.chain);
+        let owners = loop {
+            let access = Access { store, sources, quorum: config.quorum, revision: store.books_revision()? };
+            let result = self.refresh_all(access, config, &assets);
+            if store.books_revision()? == access.revision {
+                break result?;
+            }
+        };
+
+        let snapshots = assets.iter().filter_map(|(asset, unit)| Some((self.0.get(asset)?, unit)));
+        Ok(snapshots.flat_map(|(snapshot, unit)| snapshot.totals(store.chain, unit, &owners, each)).collect())
+    }
+
+    fn refresh_all(
+        &mut self,
+        access: Access<'_>,
+        config: &ChainConfig,
+        assets: &BTreeMap<Address, Unit>,
+    ) -> anyhow::Result<Vec<Owner>> {
+        let query = "SELECT address, key, path, is_late FROM evm_addresses WHERE chain = ?1";
+        let owners = access.store.rows(query, &[], read_owner)?;
+        access.store.set_mark(READINGS_DROPPED, 0)?;
+
         let mut failure = None;
-        store.set_mark(READINGS_DROPPED, 0)?;
-        // A coin that also has an ERC-20 interface is listed twice under one symbol.
-        for (token, unit) in watch::assets(bundle, store.chain).filter(|(_, unit)| symbols.insert(unit.symbol.clone()))
-        {
-            let read = refresh(self.0.remove(&token), sources, token, &owners).and_then(|snapshot| {
-                snapshot.open_books(store, sources, token, &unit, &owners)?;
-                store.atomically(|| store.put_readings(token.unwrap_or(COIN), snapshot.block, &snapshot.amounts))?;
-                Ok(snapshot)
-            });
+        for (asset, unit) in assets {
+            let read = refresh(self.0.remove(asset), access, config, *asset, &owners);
             match read.with_context(|| format!("cannot read the balances of {}", unit.symbol)) {
-                Ok(snapshot) => {
-                    totals.extend(snapshot.totals(store.chain, &unit, &owners, each));
-                    self.0.insert(token, snapshot);
-                }
+                Ok(snapshot) => drop(self.0.insert(*asset, snapshot)),
                 // One broken token must not hide a loss of the others.
                 Err(error) => failure = failure.or(Some(error)),
             }
         }
-        failure.map_or(Ok(totals), Err)
+        failure.map_or(Ok(owners), Err)
     }
 }
 
 impl Snapshot {
-    /// Reads each key's balances at its starting block, once. If that state is gone, this snapshot is the opening.
-    fn open_books(
-        &self,
-        store: Store<'_>,
-        sources: &[Source],
-        token: Option<Address>,
-        unit: &Unit,
-        owners: &[Owner],
-    ) -> anyhow::Result<()> {
-        let asset = token.unwrap_or(COIN);
-        let flows_after = store.mark(FLOWS_AFTER)?.unwrap_or_default();
-        for (key, start) in store.unopened_keys(asset, self.block.number)? {
-            let scanned = owners.iter().filter(|owner| owner.key == key && !owner.is_late);
-            let addresses: Vec<_> = scanned.map(|owner| owner.address).collect();
-            // The key's addresses were still being derived when `owners` was read.
-            if addresses.is_empty() {
-                continue;
-            }
-            let read = || {
-                let block = common_header(sources, start)?.context("the endpoints disagree about that block")?;
-                let amounts = read_at(sources, token, block, &addresses)?;
-                store.atomically(|| store.put_readings(asset, block, &amounts))
-            };
-            let is_lasting =
-                |error: &anyhow::Error| error.downcast_ref::<RpcError>().is_some_and(|rpc| !rpc.is_unavailable());
-            let cause = match (flows_after <= start).then(read) {
-                None => Some("release 0.3.0 has scanned the earlier blocks".into()),
-                Some(Ok(())) => None,
-                Some(Err(error)) if is_lasting(&error) => Some(format!("{error:#}")),
-                Some(Err(error)) => return Err(error.context(format!("at the starting block {start}"))),
-            };
-            let block = if cause.is_some() { self.block.number } else { start };
-            let row = params![key.as_str(), asset.as_slice(), unit.symbol, Int(block), cause];
-            store.run("INSERT OR REPLACE INTO evm_openings VALUES (?1, ?2, ?3, ?4, ?5, ?6)", row)?;
-        }
-        Ok(())
+    /// Whether it spares a reading of all addresses.
+    fn is_usable(&self, access: Access<'_>, view: &View<'_>, asset: Address) -> anyhow::Result<bool> {
+        let interval = if asset == COIN { COIN_INTERVAL } else { TOKEN_INTERVAL };
+        let books = access.store.books()?;
+        let mut begun = books.of_asset(asset).filter(|book| book.flows_after <= view.block.number);
+        Ok(self.amounts.len() > ADDRESSES_AT_ONCE
+            && self.read_at.elapsed() < interval
+            && self.revision == access.revision
+            && begun.all(|book| book.first_read.is_some())
+            && self.block.number <= view.block.number
+            && view.earlier(self.block.number)?.block == self.block)
     }
 
     fn totals(&self, chain: &str, unit: &Unit, owners: &[Owner], each: &mut dyn FnMut(AddressBalance)) -> Vec<Balance> {
@@ -166,91 +131,51 @@ impl Snapshot {
 
 fn refresh(
     previous: Option<Snapshot>,
-    sources: &[Source],
-    token: Option<Address>,
+    access: Access<'_>,
+    config: &ChainConfig,
+    asset: Address,
     owners: &[Owner],
 ) -> anyhow::Result<Snapshot> {
-    let interval = if token.is_some() { TOKEN_INTERVAL } else { COIN_INTERVAL };
-    let mut previous = previous.filter(|old| owners.len() > ADDRESSES_AT_ONCE && old.read_at.elapsed() < interval);
-    if let Some(old) = &previous
-        && common_header(sources, old.block.number)? != Some(old.block)
+    let mut reader = Reader::new(access, asset, u64::MAX)?;
+    let block = reader.view.block;
+    let mut snapshot = Snapshot { block, read_at: Instant::now(), revision: access.revision, amounts: HashMap::new() };
+    if let Some(mut old) = previous
+        && old.is_usable(access, &reader.view, asset)?
     {
-        previous = None;
-    }
-    let is_complete = |old: &mut Snapshot| owners.iter().all(|owner| old.amounts.contains_key(&owner.address));
-    if let Some(old) = previous.take_if(|old| token.is_none() && is_complete(old)) {
-        return Ok(old);
-    }
-    let block = newest_common_block(sources)?;
-    let mut snapshot = match (previous, token) {
-        (Some(mut old), Some(token)) if old.block.number <= block.number => {
+        if asset != COIN {
             old.amounts.retain(|_, amount| amount.is_zero());
-            forget_touched(&mut old, sources, token, block.number)?;
-            Snapshot { block, ..old }
+            reader.view.agree(|source| forget_touched(&mut old, source, asset, block.number))?;
+            snapshot = Snapshot { block, ..old };
+        } else if owners.iter().all(|owner| old.amounts.contains_key(&owner.address)) {
+            return Ok(old);
         }
-        _ => Snapshot { block, read_at: Instant::now(), amounts: HashMap::new() },
-    };
-    let unread = owners.iter().map(|owner| owner.address).filter(|address| !snapshot.amounts.contains_key(address));
-    let unread: Vec<_> = unread.collect();
-    snapshot.amounts.extend(read_at(sources, token, block, &unread)?);
+    }
+
+    // A node that is catching up does not yet show all that an earlier state file may have reported.
+    let mut heads = access.sources.iter().filter_map(Source::head);
+    let is_current = heads.all(|head| head.number <= block.number + TIP_BLOCKS) && !is_stale(block, config);
+
+    let unread: Vec<_> = owners.iter().filter(|owner| !snapshot.amounts.contains_key(&owner.address)).collect();
+    for part in unread.chunks(ADDRESSES_AT_ONCE) {
+        snapshot.amounts.extend(part.iter().map(|owner| owner.address).zip(reader.read(part)?));
+    }
+    if is_current {
+        reader.finish(block.number)?;
+    }
     Ok(snapshot)
 }
 
-/// The balances that all endpoints state for a block.
-fn read_at(
-    sources: &[Source],
-    token: Option<Address>,
-    block: Header,
-    addresses: &[Address],
-) -> anyhow::Result<HashMap<Address, U256>> {
-    let mut all = HashMap::new();
-    let readers = sources.iter().map(|source| BalanceReader::new(&source.endpoint, token, Some(block.number)));
-    let readers = readers.collect::<Result<Vec<_>, _>>()?;
-    for part in addresses.chunks(ADDRESSES_AT_ONCE) {
-        let answers = readers.iter().map(|reader| reader.read(part)).collect::<Result<Vec<_>, _>>()?;
-        let amounts = the_same(answers).with_context(|| format!("the endpoints disagree at block {}", block.number))?;
-        all.extend(part.iter().copied().zip(amounts));
-    }
-    let is_unchanged = common_header(sources, block.number)? == Some(block);
-    ensure!(is_unchanged, "block {} was replaced while they were read", block.number);
-    Ok(all)
-}
-
-/// Removes the addresses that any endpoint shows in a transfer after the snapshot's block.
-fn forget_touched(snapshot: &mut Snapshot, sources: &[Source], token: Address, last: u64) -> anyhow::Result<()> {
+/// Removes the addresses that an endpoint shows in a transfer from the snapshot's block on. The logs of that block may
+/// have been late the last time.
+fn forget_touched(snapshot: &mut Snapshot, source: &Source, token: Address, last: u64) -> anyhow::Result<()> {
     let filter = json!({ "address": [format!("{token:#x}")], "topics": [TRANSFER_TOPIC.to_string()] });
-    for source in sources {
-        for first in (snapshot.block.number + 1..=last).step_by(LOG_BLOCKS as usize) {
-            for log in evm::logs::<Log>(&source.endpoint, &filter, first..=last.min(first + LOG_BLOCKS - 1))? {
-                if let Some((from, TokenEvent::Transfer { to, .. })) = log.token_event() {
-                    snapshot.amounts.remove(&from);
-                    snapshot.amounts.remove(&to);
-                }
+    for first in (snapshot.block.number..=last).step_by(LOG_BLOCKS as usize) {
+        for log in evm::logs::<Log>(&source.endpoint, &filter, first..=last.min(first + LOG_BLOCKS - 1))? {
+            if let Some((from, TokenEvent::Transfer { to, .. })) = log.token_event() {
+                snapshot.amounts.remove(&from);
+                snapshot.amounts.remove(&to);
             }
         }
     }
     Ok(())
-}
-
-fn the_same<T: PartialEq>(mut answers: Vec<T>) -> Option<T> {
-    answers.pop().filter(|last| answers.iter().all(|other| other == last))
-}
-
-/// A block, if every endpoint has the same one.
-fn common_header(sources: &[Source], number: u64) -> anyhow::Result<Option<Header>> {
-    Ok(the_same(sources.iter().map(|source| source.header(number)).collect::<anyhow::Result<_>>()?))
-}
-
-/// The heads are read again for each asset, because nodes discard the state of a block after some minutes.
-fn newest_common_block(sources: &[Source]) -> anyhow::Result<Header> {
-    let mut lowest = u64::MAX;
-    for source in sources {
-        lowest = lowest.min(source.endpoint.call::<Quantity>("eth_blockNumber", json!([]))?.0);
-    }
-    for number in (lowest.saturating_sub(TIP_BLOCKS)..=lowest).rev() {
-        if let Some(header) = common_header(sources, number)? {
-            return Ok(header);
-        }
-    }
-    anyhow::bail!("the endpoints disagree about the blocks up to {lowest}")
 }

@@ -4,55 +4,49 @@
 //! reorganisation has the later readings checked again, which drops those of replaced blocks.
 
 use super::Scan;
-use super::agree::KEPT_BLOCKS;
+use super::books::{Book, Books, Opening};
 use super::flows::Account;
-use super::heads::Source;
+use super::increases::{Origin, Surplus};
 use super::lanes::Lane;
-use super::readings::READINGS_DROPPED;
-use super::records::Records;
-use super::store::{AGREED, Int, Store, address, json, number};
-use super::watch::{COIN, Key, Unit};
+use super::readings::{Check, READINGS_DROPPED, Reading, RecentFlows, read_reading};
+use super::store::{Int, Store};
+use super::view::View;
+use super::watch::Unit;
 use crate::acceptances::Shortfall;
 use crate::model::FindingKind;
 use alloy_primitives::{B256, U256};
-use rusqlite::{Row, params};
-use std::collections::BTreeMap;
-use tally_settlement::evm::{Comparison, Flow, percent};
+use rusqlite::params;
+use tally_settlement::evm::{Comparison, percent};
 
 /// The most readings that are checked in one pass and transaction, during which other chains cannot write.
 const READINGS_AT_ONCE: u64 = 2_000;
 
-struct Reading {
-    account: Account,
-    block: u64,
-    hash: B256,
-    amount: U256,
-}
-
-/// The flows of the blocks that are not final, by account and block.
-type RecentFlows = BTreeMap<(Account, u64), Flow>;
-
-fn read_reading(row: &Row<'_>) -> anyhow::Result<Reading> {
-    Ok(Reading {
-        account: Account { asset: address(row, "asset")?, address: address(row, "address")? },
-        block: number(row, "block")?,
-        hash: B256::new(row.get("hash")?),
-        amount: U256::from_be_bytes::<32>(row.get("amount")?),
-    })
+/// The blocks between a reading and the one before it.
+struct Period<'a> {
+    book: &'a Book,
+    unit: &'a Unit,
+    since: u64,
+    end: Reading,
+    /// The first block with a flow.
+    first_flow: Option<u64>,
+    comparison: Comparison,
 }
 
 impl Store<'_> {
+    /// Final blocks are exempt until they are undone, because their increases have been reported.
     pub(super) fn check_books_again_after(self, block: u64) -> anyhow::Result<()> {
-        let reopen = "UPDATE evm_readings SET is_checked = 0 WHERE chain = ?1 AND is_checked = 1 AND block > ?2";
-        if self.run(reopen, params![Int(block)])? > 0 {
-            for table in ["differences", "evm_increases", "evm_short_periods"] {
-                self.run(&format!("DELETE FROM {table} WHERE chain = ?1 AND block > ?2"), params![Int(block)])?;
+        let block = Int(block.max(self.final_block()?));
+        let reopen = "UPDATE evm_readings SET is_checked = ?3
+                      WHERE chain = ?1 AND is_checked IN (?4, ?5, ?6) AND block > ?2";
+        if self.run(reopen, params![block, Check::Due, Check::Done, Check::AddsUp, Check::Postponed])? > 0 {
+            for table in ["differences", "evm_surpluses", "evm_short_periods"] {
+                self.run(&format!("DELETE FROM {table} WHERE chain = ?1 AND block > ?2"), params![block])?;
             }
         }
         Ok(())
     }
 
-    /// Whether a token may have moved less in this block than it has logged.
+    /// Whether less may have arrived in this block than it shows.
     pub(super) fn is_short(self, account: Account, block: u64) -> anyhow::Result<bool> {
         let query = "SELECT 1 FROM evm_short_periods
                      WHERE chain = ?1 AND asset = ?2 AND address = ?3 AND block >= ?4 AND since < ?4 LIMIT 1";
@@ -60,116 +54,140 @@ impl Store<'_> {
         Ok(self.value::<bool>(query, params)?.is_some())
     }
 
-    /// The flows that any endpoint shows in blocks that are not final. All show the same ones up to the common block.
-    pub(super) fn recent_flows(self) -> anyhow::Result<RecentFlows> {
-        let final_block = self.lane(Lane::Tip)?.map_or(0, |tip| tip.agreed);
-        let query =
-            "SELECT number, records FROM evm_blocks WHERE chain = ?1 AND lane = ?2 AND number > ?3 AND records != ''";
-        let blocks = self.rows(query, params![Lane::Tip, Int(final_block)], |row| {
-            let block = number(row, "number")?;
-            Ok(json::<Records>(row, "records")?.flows.into_iter().map(move |(account, flow)| ((account, block), flow)))
-        })?;
-        Ok(blocks.into_iter().flatten().collect())
+    /// Drops the readings of a block that was replaced by the one with this hash.
+    fn drop_replaced(self, block: u64, hash: B256) -> anyhow::Result<()> {
+        let delete = "DELETE FROM evm_readings WHERE chain = ?1 AND is_checked = ?2 AND block = ?3 AND hash != ?4";
+        if self.run(delete, params![Check::Due, Int(block), hash.0])? > 0 {
+            self.set_mark(READINGS_DROPPED, 1)?;
+            self.forget_first_reading(|book| book.first_read.is_none_or(|first| block <= first))?;
+        }
+        Ok(())
     }
 
-    fn reading_before(self, account: Account, block: u64) -> anyhow::Result<Option<Reading>> {
-        let query = "SELECT * FROM evm_readings WHERE chain = ?1 AND asset = ?2 AND address = ?3 AND block < ?4
-                     ORDER BY block DESC LIMIT 1";
-        let params = params![account.asset.as_slice(), account.address.as_slice(), Int(block)];
-        Ok(self.rows(query, params, read_reading)?.pop())
-    }
-
-    /// Applies a statement without a condition to an account's rows whose block has this relation to `block`.
-    fn change_account(self, statement: &str, account: Account, relation: &str, block: u64) -> anyhow::Result<()> {
-        let statement = format!("{statement} WHERE chain = ?1 AND asset = ?2 AND address = ?3 AND block {relation} ?4");
-        self.run(&statement, params![account.asset.as_slice(), account.address.as_slice(), Int(block)]).map(drop)
-    }
-
-    /// Deletes the history that no reorganisation can need any more.
-    fn prune_account(self, account: Account, finished: u64) -> anyhow::Result<()> {
-        let Some(kept) = self.reading_before(account, finished.saturating_sub(KEPT_BLOCKS))? else { return Ok(()) };
-        self.change_account("DELETE FROM evm_readings", account, "<", kept.block)?;
-        self.change_account("DELETE FROM evm_flows", account, "<=", kept.block)
+    /// The first readings that are due, up to a block.
+    fn due_readings(self, last: u64, limit: u64) -> anyhow::Result<Vec<Reading>> {
+        let query = "SELECT * FROM evm_readings INDEXED BY evm_readings_by_block
+                     WHERE chain = ?1 AND is_checked = ?2 AND block <= ?3 ORDER BY block LIMIT ?4";
+        self.rows(query, params![Check::Due, Int(last), Int(limit)], read_reading)
     }
 }
 
 impl Scan<'_> {
-    /// `common` is the last block that all endpoints have shown alike. Returns 1 if work remains, and otherwise 0.
+    /// `common` is the last block that the endpoints have shown alike. Returns 1 if work remains, and otherwise 0.
     pub(super) fn check_books(&self, common: u64) -> anyhow::Result<u64> {
-        let query = "SELECT * FROM evm_readings INDEXED BY evm_readings_by_block
-                     WHERE chain = ?1 AND is_checked = 0 AND block <= ?2 ORDER BY block LIMIT ?3";
-        let due = self.store.rows(query, params![Int(common), Int(READINGS_AT_ONCE)], read_reading)?;
-        let Some(source) = self.sources.first().filter(|_| !due.is_empty()) else { return Ok(0) };
-        let final_block = self.store.lane(Lane::Tip)?.map_or(0, |tip| tip.agreed);
+        let due = self.store.due_readings(common, READINGS_AT_ONCE)?;
+        if due.is_empty() {
+            return Ok(0);
+        }
+
         let recent = self.store.recent_flows()?;
         for readings in due.chunk_by(|one, next| one.block == next.block) {
             let Some(&Reading { block, .. }) = readings.first() else { continue };
-            let hash = self.scanned_hash(source, block)?;
-            self.store.atomically(|| {
-                if readings.iter().any(|reading| reading.hash != hash) {
-                    self.store.set_mark(READINGS_DROPPED, 1)?;
+            let hash = self.scanned_hash(block)?;
+            let is_in_order = self.store.atomically(|| {
+                self.store.drop_replaced(block, hash)?;
+                // The other thread may have stored an earlier reading meanwhile.
+                let readings = self.store.due_readings(block, READINGS_AT_ONCE)?;
+                if readings.iter().any(|reading| reading.block < block) {
+                    return Ok(false);
                 }
-                for reading @ &Reading { account, .. } in readings {
-                    let key = self.watch.key_of(&account.address).filter(|key| key.start <= block);
-                    if let Some((key, unit)) = key.zip(self.watch.unit(account.asset)).filter(|_| reading.hash == hash)
-                    {
-                        self.check_reading(reading, key, unit, &recent)?;
-                        self.store.change_account("UPDATE evm_readings SET is_checked = 1", account, "=", block)?;
-                        self.store.prune_account(account, final_block.min(block))?;
-                    } else {
-                        self.store.change_account("DELETE FROM evm_readings", account, "=", block)?;
-                    }
-                }
-                Ok(())
+                let books = self.store.books()?;
+                readings.into_iter().try_for_each(|reading| self.check_reading(reading, &books, &recent))?;
+                Ok(true)
             })?;
+            if !is_in_order {
+                return Ok(1);
+            }
         }
         Ok(u64::from(due.len() as u64 == READINGS_AT_ONCE))
     }
 
-    fn scanned_hash(&self, source: &Source, block: u64) -> anyhow::Result<B256> {
-        match self.store.block(Lane::Tip, source.name(), block)?.or(self.store.block(Lane::Tip, AGREED, block)?) {
-            Some(stored) => Ok(stored.hash),
+    fn scanned_hash(&self, block: u64) -> anyhow::Result<B256> {
+        let query = "SELECT hash FROM evm_blocks INDEXED BY evm_blocks_by_number
+                     WHERE chain = ?1 AND lane = ?2 AND number = ?3 AND (source = '' OR number > ?4) LIMIT 1";
+        match self.store.value(query, params![Lane::Tip, Int(block), Int(self.store.final_block()?)])? {
+            Some(hash) => Ok(B256::new(hash)),
             // Only a block that has long been final is not stored.
-            None => Ok(source.header(block)?.hash),
+            None => Ok(View::at(self.sources, self.quorum, block)?.block.hash),
         }
     }
 
-    fn check_reading(&self, reading: &Reading, key: &Key, unit: &Unit, recent: &RecentFlows) -> anyhow::Result<()> {
-        let Reading { account, block, amount, .. } = *reading;
-        let Account { asset, address } = account;
-        let previous = self.store.reading_before(account, block)?.filter(|previous| previous.block >= key.start);
-        let since = previous.as_ref().map_or(key.start, |previous| previous.block);
-        let opening = previous.as_ref().map_or(U256::ZERO, |previous| previous.amount);
-        let flows = self.flows_between(account, since, block, recent)?;
-        let has_logs = asset != COIN && !flows.is_empty();
-        let Comparison { missing, surplus, peak } = Comparison::new(opening, flows, amount);
-        let list = |sign: &str, amount: U256| {
-            let row =
-                params![address.to_string(), unit.symbol, sign, key.name.as_str(), Int(block), unit.whole(amount)];
-            self.store.run("INSERT OR REPLACE INTO differences VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)", row).map(drop)
+    fn check_reading(&self, reading: Reading, books: &Books, recent: &RecentFlows) -> anyhow::Result<()> {
+        let Reading { account, block, .. } = reading;
+        let book = books.of_account(self.store, account)?.filter(|book| book.start <= block);
+        let Some((book, unit)) = book.zip(self.watch.unit(account.asset)) else {
+            return self.store.change_account("DELETE FROM evm_readings", account, "=", block);
         };
-        // What an address holds at the opening is not an increase.
-        let opened = "SELECT block < ?4 FROM evm_openings WHERE chain = ?1 AND key = ?2 AND asset = ?3";
-        if !surplus.is_zero()
-            && self.store.value(opened, params![key.name.as_str(), asset.as_slice(), Int(block)])? == Some(true)
-        {
-            list("+", surplus)?;
-            if let Some(increase) = self.increase(account, surplus, block)? {
-                let row = params![Int(block), serde_json::to_string(&increase)?];
-                self.store.run("INSERT INTO evm_increases VALUES (?1, ?2, ?3)", row)?;
-            }
-        }
-        if missing.is_zero() {
+
+        let period = self.period(reading, book, unit, recent)?;
+        // The key's own book gains addresses without being begun again, so any rescan may add to it.
+        let has_all_flows = (book.has_customers() && book.is_scanned) || self.store.lane(Lane::Past)?.is_none();
+        let check = if has_all_flows {
+            self.record_surplus(&period)?;
+            self.record_shortfall(&period)?;
+            self.store.prune_account(account, self.store.final_block()?.min(block))?;
+            Check::Done
+        } else if period.comparison.missing.is_zero() && period.comparison.surplus.is_zero() {
+            Check::AddsUp
+        } else {
+            Check::Postponed
+        };
+        self.store.change_account(&format!("UPDATE evm_readings SET is_checked = {}", check as u8), account, "=", block)
+    }
+
+    fn period<'a>(
+        &self,
+        end: Reading,
+        book: &'a Book,
+        unit: &'a Unit,
+        recent: &RecentFlows,
+    ) -> anyhow::Result<Period<'a>> {
+        // A balance from before skipped blocks says nothing about the blocks after them.
+        let earliest = if end.block > book.flows_after { book.flows_after } else { book.start };
+        let previous = self.store.reading_before(end.account, end.block)?.filter(|one| one.block >= earliest);
+        let since = previous.map_or(earliest, |previous| previous.block);
+        let opening = previous.map_or(U256::ZERO, |previous| previous.amount);
+
+        let flows = self.store.flows_between(end.account, since, end.block, recent)?;
+        let first_flow = flows.keys().next().copied();
+        let comparison = Comparison::new(opening, flows.into_values(), end.amount);
+        Ok(Period { book, unit, since, end, first_flow, comparison })
+    }
+
+    fn record_surplus(&self, period: &Period<'_>) -> anyhow::Result<()> {
+        let Period { book, since, end: Reading { account, block, .. }, .. } = *period;
+        let units = period.comparison.surplus;
+        if units.is_zero() || block == book.start {
             return Ok(());
         }
-        if has_logs {
+
+        let origin = period.origin();
+        if origin != Origin::MaybeOpening {
+            self.list_difference(period, "+", units)?;
+        }
+        if book.has_customers() {
+            self.store.put_surplus(&Surplus { account, since, block, units, origin })?;
+        }
+        Ok(())
+    }
+
+    fn record_shortfall(&self, period: &Period<'_>) -> anyhow::Result<()> {
+        let Period { book, unit, since, end: Reading { account, block, amount, .. }, .. } = *period;
+        let Account { asset, address } = account;
+        let Comparison { missing, peak, .. } = period.comparison;
+        if missing.is_zero() || block <= book.flows_after {
+            return Ok(());
+        }
+
+        if period.first_flow.is_some() {
             let row = params![asset.as_slice(), address.as_slice(), Int(block), Int(since)];
             self.store.run("INSERT OR REPLACE INTO evm_short_periods VALUES (?1, ?2, ?3, ?4, ?5)", row)?;
         }
         let shortfall = Shortfall { chain: self.store.chain, asset: &unit.symbol, percent: percent(missing, peak) };
         if shortfall.acceptance(self.store.db)?.is_some() {
-            return list("-", missing);
+            return self.list_difference(period, "-", missing);
         }
+
         let detail = format!(
             "{address} holds {} at block {block}, which is {} ({} %) less than the transactions and logs after block \
              {since} explain; look the address up in a block explorer",
@@ -181,18 +199,25 @@ impl Scan<'_> {
         shortfall.report(self.store.db, &self.finding(FindingKind::BalanceShortfall, address, &cause, None, detail))
     }
 
-    fn flows_between(
-        &self,
-        account: Account,
-        after: u64,
-        last: u64,
-        recent: &RecentFlows,
-    ) -> anyhow::Result<Vec<Flow>> {
-        let query = "SELECT body FROM evm_flows
-                     WHERE chain = ?1 AND asset = ?2 AND address = ?3 AND block > ?4 AND block <= ?5 ORDER BY block";
-        let params = params![account.asset.as_slice(), account.address.as_slice(), Int(after), Int(last)];
-        let mut flows: Vec<Flow> = self.store.rows(query, params, |row| json(row, "body"))?;
-        flows.extend(recent.range((account, after + 1)..(account, last + 1)).map(|(_, flow)| *flow));
-        Ok(flows)
+    fn list_difference(&self, period: &Period<'_>, sign: &str, amount: U256) -> anyhow::Result<()> {
+        let Period { book, unit, end, .. } = period;
+        let address = end.account.address.to_string();
+        let row = params![address, unit.symbol, sign, book.key.as_str(), Int(end.block), unit.whole(amount)];
+        self.store.run("INSERT OR REPLACE INTO differences VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)", row).map(drop)
+    }
+}
+
+impl Period<'_> {
+    fn origin(&self) -> Origin {
+        // The first reading has not seen funds that had already left again.
+        let first_sign = self.first_flow.unwrap_or(self.end.block);
+        let is_opening_missing = matches!(self.book.opening, Opening::Missing { .. });
+        if self.book.first_read.is_some_and(|first_read| first_read < first_sign) {
+            Origin::New
+        } else if is_opening_missing && self.since == self.book.flows_after {
+            Origin::MaybeOpening
+        } else {
+            Origin::MaybeReported
+        }
     }
 }

@@ -2,33 +2,18 @@
 
 use super::Scan;
 use super::flows::{Account, Arrival};
-use super::store::Store;
-use super::watch::{COIN, Watch};
-use crate::config::KeyOnChain;
+use super::watch::COIN;
 use crate::deposits::Deposit;
 use alloy_primitives::{B256, U256};
-use rusqlite::params;
-
-/// Has the chain scanned again if a key's `deposits` have changed. New addresses and tokens do that by themselves.
-pub(super) fn update(store: Store<'_>, keys: &[KeyOnChain], watch: &Watch) -> anyhow::Result<()> {
-    for key in keys {
-        let ranges: Vec<_> = key.deposits.iter().map(ToString::to_string).collect();
-        let row = params![key.name.as_str(), ranges.join(" "), watch.coin.is_some()];
-        let upsert = "INSERT INTO evm_customers VALUES (?1, ?2, ?3, ?4)
-                      ON CONFLICT DO UPDATE SET paths = ?3, has_coin = ?4 WHERE paths != ?3 OR has_coin != ?4";
-        if store.run(upsert, row)? > 0 && !ranges.is_empty() {
-            store.rescan_after(key.starting_block)?;
-        }
-    }
-    Ok(())
-}
 
 impl Scan<'_> {
     /// Describes an increase of a balance. Returns `None` unless it is a customer's, in a listed asset.
     pub(super) fn increase(&self, account: Account, units: U256, block: u64) -> anyhow::Result<Option<Deposit>> {
-        let owners = self.store.owners(account.address)?.into_iter().filter(|(name, path)| {
-            self.keys.iter().any(|key| key.name == *name && key.starting_block < block && key.is_customer(path))
-        });
+        let owners = self
+            .store
+            .owners(account.address)?
+            .into_iter()
+            .filter(|(name, path)| self.keys.iter().any(|key| key.name == *name && key.is_customer(path)));
         let owner = owners.min_by_key(|(name, _)| name.clone());
         Ok(owner.zip(self.watch.unit(account.asset)).map(|((key, path), unit)| Deposit {
             key,

@@ -20,7 +20,8 @@ pub(super) enum Derivation {
 
 pub(super) fn advance(store: Store<'_>, key: &KeyOnChain, wallet: &Wallet) -> anyhow::Result<Derivation> {
     let ranges: Vec<_> = key.paths.iter().map(ToString::to_string).collect();
-    let history = format!("{} {} ", hex::encode(&wallet.public_key), key.starting_block);
+    let public_key = hex::encode(&wallet.public_key);
+    let history = format!("{public_key} {} ", key.starting_block);
     let settings = format!("{history}{}", ranges.join(" "));
     let name = key.name.as_str();
     let stored = store.value::<String>("SELECT settings FROM evm_keys WHERE chain = ?1 AND key = ?2", params![name])?;
@@ -44,7 +45,18 @@ pub(super) fn advance(store: Store<'_>, key: &KeyOnChain, wallet: &Wallet) -> an
             store.run("INSERT OR REPLACE INTO evm_derivations VALUES (?1, ?2, ?3, ?4)", row)?;
             return Ok(Derivation::Unfinished { done, total: key.paths.iter().map(PathRange::count).sum() });
         }
-        forget(store, name, stored.is_some_and(|stored| stored.starts_with(&history)))?;
+
+        let stored = stored.unwrap_or_default();
+        if !stored.starts_with(&public_key) {
+            store.run("DELETE FROM evm_books WHERE chain = ?1 AND key = ?2", params![name])?;
+        }
+        // New paths alone bring no signed allowance, because a path is watched from its first signature.
+        if stored.starts_with(&history) {
+            store.reopen_own_books(key)?;
+        } else {
+            store.move_start(key)?;
+            store.await_allowances()?;
+        }
         watch_derived(store, key, &settings)?;
         Ok(Derivation::Replaced)
     })
@@ -71,23 +83,12 @@ fn next_part(key: &KeyOnChain, wallet: &Wallet, mut skipped: u64) -> anyhow::Res
     Ok(part)
 }
 
-fn forget(store: Store<'_>, key: &str, only_paths_differ: bool) -> anyhow::Result<()> {
-    for table in ["evm_openings", "evm_keys", "evm_addresses", "evm_derivations"] {
-        store.run(&format!("DELETE FROM {table} WHERE chain = ?1 AND key = ?2"), params![key])?;
-    }
-    // New paths alone leave the readings valid. They bring no signed allowance either, because a path is watched from
-    // its first signature.
-    if only_paths_differ {
-        return Ok(());
-    }
-    let unwatched = "DELETE FROM evm_readings
-                     WHERE chain = ?1 AND address NOT IN (SELECT address FROM evm_addresses WHERE chain = ?1)";
-    store.run(unwatched, &[])?;
-    store.await_allowances()
-}
-
 fn watch_derived(store: Store<'_>, key: &KeyOnChain, settings: &str) -> anyhow::Result<()> {
     let name = key.name.as_str();
+    for table in ["evm_keys", "evm_addresses", "evm_derivations"] {
+        store.run(&format!("DELETE FROM {table} WHERE chain = ?1 AND key = ?2"), params![name])?;
+    }
+
     let copy = "INSERT INTO evm_addresses (chain, key, address, path)
                 SELECT * FROM evm_derived WHERE chain = ?1 AND key = ?2";
     let count = store.run(copy, params![name])? as u64;

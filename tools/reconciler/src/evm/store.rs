@@ -4,7 +4,7 @@ use rusqlite::types::{FromSql, FromSqlResult, ToSqlOutput, ValueRef};
 use rusqlite::{Connection, Row, ToSql};
 use serde::de::DeserializeOwned;
 
-/// The `source` of rows that all endpoints agree on, and that are final. No endpoint has this name.
+/// The `source` of rows that the endpoints agree on, and that are final. No endpoint has this name.
 pub(super) const AGREED: &str = "";
 
 const TABLES: &str = "
@@ -37,8 +37,12 @@ CREATE TABLE IF NOT EXISTS evm_lanes (
 -- The blocks that each endpoint has shown, from the last agreed one on, and a sample of the agreed ones.
 CREATE TABLE IF NOT EXISTS evm_blocks (
     chain TEXT, lane INTEGER, source TEXT, number INTEGER, hash BLOB NOT NULL, time_ms INTEGER NOT NULL,
-    records TEXT NOT NULL, PRIMARY KEY (chain, lane, source, number));
+    records TEXT NOT NULL, is_early INTEGER NOT NULL, PRIMARY KEY (chain, lane, source, number));
 CREATE INDEX IF NOT EXISTS evm_blocks_by_number ON evm_blocks (chain, lane, number);
+
+-- Each endpoint's traces of unfinished blocks, and the transfers that a quorum has traced.
+CREATE TABLE IF NOT EXISTS evm_traces (
+    chain TEXT, source TEXT, block INTEGER, hash BLOB NOT NULL, body TEXT NOT NULL, PRIMARY KEY (chain, source, block));
 
 -- Transactions and authorizations of watched addresses. `digest` is the stated hash of one that is not verified.
 CREATE TABLE IF NOT EXISTS evm_uses (
@@ -79,28 +83,32 @@ CREATE TABLE IF NOT EXISTS evm_flows (
     chain TEXT, asset BLOB, address BLOB, block INTEGER, body TEXT NOT NULL,
     PRIMARY KEY (chain, asset, address, block)) WITHOUT ROWID;
 
--- Balances, as all endpoints have stated them for the block with this hash.
+-- Balances, as the endpoints have stated them for the block with this hash.
 CREATE TABLE IF NOT EXISTS evm_readings (
     chain TEXT, asset BLOB, address BLOB, block INTEGER, hash BLOB NOT NULL, amount BLOB NOT NULL,
     is_checked INTEGER NOT NULL, PRIMARY KEY (chain, asset, address, block)) WITHOUT ROWID;
 CREATE INDEX IF NOT EXISTS evm_readings_by_block ON evm_readings (chain, is_checked, block);
 
--- The block of the first reading of a key's balances. `cause` says why that is not the starting block.
-CREATE TABLE IF NOT EXISTS evm_openings (
-    chain TEXT, key TEXT, asset BLOB, symbol TEXT NOT NULL, block INTEGER NOT NULL, cause TEXT,
-    PRIMARY KEY (chain, key, asset));
-
--- The `deposits` of each key, and whether the coin was listed, when blocks were last scanned.
-CREATE TABLE IF NOT EXISTS evm_customers (
-    chain TEXT, key TEXT, paths TEXT NOT NULL, has_coin INTEGER NOT NULL, PRIMARY KEY (chain, key));
+CREATE TABLE IF NOT EXISTS evm_books (
+    chain TEXT NOT NULL, id INTEGER PRIMARY KEY, key TEXT NOT NULL, asset BLOB NOT NULL, body TEXT NOT NULL);
 
 -- Final arrivals and unexplained increases at customers' addresses, until their events are written.
 CREATE TABLE IF NOT EXISTS evm_arrivals (
     chain TEXT, block INTEGER, hash BLOB NOT NULL, asset BLOB NOT NULL, address BLOB NOT NULL, body TEXT,
     PRIMARY KEY (chain, block, body));
+CREATE INDEX IF NOT EXISTS evm_arrivals_by_account ON evm_arrivals (chain, asset, address, block);
+CREATE TABLE IF NOT EXISTS evm_surpluses (
+    chain TEXT, asset BLOB, address BLOB, block INTEGER, body TEXT NOT NULL, PRIMARY KEY (chain, asset, address, block));
+
+-- Only release 0.4.0 fills these three. The upgrade empties them.
+CREATE TABLE IF NOT EXISTS evm_openings (
+    chain TEXT, key TEXT, asset BLOB, symbol TEXT NOT NULL, block INTEGER NOT NULL, cause TEXT,
+    PRIMARY KEY (chain, key, asset));
+CREATE TABLE IF NOT EXISTS evm_customers (
+    chain TEXT, key TEXT, paths TEXT NOT NULL, has_coin INTEGER NOT NULL, PRIMARY KEY (chain, key));
 CREATE TABLE IF NOT EXISTS evm_increases (chain TEXT NOT NULL, block INTEGER NOT NULL, body TEXT NOT NULL);
 
--- A token's balance at `block` was lower than its logs after `since` explain.
+-- A balance at `block` was lower than its flows after `since` explain.
 CREATE TABLE IF NOT EXISTS evm_short_periods (
     chain TEXT, asset BLOB, address BLOB, block INTEGER, since INTEGER NOT NULL,
     PRIMARY KEY (chain, asset, address, block)) WITHOUT ROWID;

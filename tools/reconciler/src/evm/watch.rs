@@ -7,7 +7,7 @@ use crate::chain::{KeyCoverage, Pass};
 use crate::config::{ChainConfig, KeyOnChain, PathRange};
 use alloy_primitives::{Address, B256, U256};
 use rusqlite::params;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use tally_chains::Wallet;
 use tally_domain::facts::{Amount, AssetRef};
 use tally_domain::{DerivationPath, Digest, KeyName, UnixMillis};
@@ -65,7 +65,11 @@ impl Watch {
         if current.is_none() {
             store.atomically(|| forget_removed(store, config))?;
         }
+        let booked = booked_assets(pass.bundle, store.chain);
+        store.atomically(|| store.trim_books(&config.keys, &booked))?;
+
         let mut current = current;
+        let mut derived = Vec::new();
         let mut is_deriving = false;
         for key in &config.keys {
             let record = pass.keys.iter().find(|record| record.name == key.name);
@@ -73,8 +77,11 @@ impl Watch {
             let topic = format!("key {}", key.name);
             match record.map(|record| record.wallet.as_ref().filter(|wallet| has_paths(wallet, key))) {
                 Some(Some(wallet)) => match derive::advance(store, key, wallet)? {
-                    Derivation::Unchanged => {}
-                    Derivation::Replaced => current = None,
+                    Derivation::Unchanged => derived.push(key),
+                    Derivation::Replaced => {
+                        derived.push(key);
+                        current = None;
+                    }
                     Derivation::Unfinished { done, total } => {
                         is_deriving = true;
                         doubts.add(store.chain, &topic, format!("{done} of its {total} addresses are derived"));
@@ -90,12 +97,14 @@ impl Watch {
                 None => doubts.add(store.chain, &topic, format!("key `{name}` is in no log that has been read")),
             }
         }
+
         let mut watch = current.map_or_else(|| Self::load(store), Ok)?;
         let listed = assets(pass.bundle, store.chain).filter_map(|(token, unit)| Some((token?, unit)));
         watch.is_deriving = is_deriving;
         watch.tokens = listed.collect();
         watch.coin = assets(pass.bundle, store.chain).find_map(|(token, unit)| token.is_none().then_some(unit));
         store.atomically(|| watch.store_tokens(store))?;
+        store.atomically(|| derived.iter().try_for_each(|key| store.add_books(key, &booked)))?;
         Ok(watch)
     }
 
@@ -212,6 +221,13 @@ pub(super) fn assets<'a>(bundle: &'a Bundle, chain: &'a str) -> impl Iterator<It
     })
 }
 
+/// The assets that have balances. A coin that also has an ERC-20 interface is listed twice under one symbol.
+pub(super) fn booked_assets(bundle: &Bundle, chain: &str) -> BTreeMap<Address, Unit> {
+    let mut symbols = BTreeSet::new();
+    let distinct = assets(bundle, chain).filter(|(_, unit)| symbols.insert(unit.symbol.clone()));
+    distinct.map(|(token, unit)| (token.unwrap_or(COIN), unit)).collect()
+}
+
 pub(super) fn coverage(store: Store<'_>) -> anyhow::Result<Vec<KeyCoverage>> {
     store.rows("SELECT * FROM evm_keys WHERE chain = ?1 ORDER BY key", &[], |row| {
         Ok(KeyCoverage {
@@ -236,7 +252,8 @@ fn forget_removed(store: Store<'_>, config: &ChainConfig) -> anyhow::Result<()> 
         let is_removed = format!("{column} != '' AND {column} NOT IN (SELECT value FROM json_each(?2))");
         store.run(&format!("DELETE FROM {table} WHERE chain = ?1 AND {is_removed}"), params![kept])?;
     }
-    Ok(())
+    // Checks of recent readings may rest on the blocks of a removed endpoint.
+    store.check_books_again_after(0)
 }
 
 fn has_paths(wallet: &Wallet, key: &KeyOnChain) -> bool {

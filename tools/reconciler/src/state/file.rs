@@ -10,9 +10,9 @@ use tally_log_follower::state_file::{lock, open};
 /// Marks a SQLite file as a reconciler's state: "TREC".
 const APPLICATION_ID: i32 = 0x5452_4543;
 
-/// The version of the tables of all parts. Release 0.3.0 has version 1. It must not continue a later file, because the
-/// blocks that it scanned would be missing from the check of balances.
-const VERSION: i32 = 2;
+/// The version of the tables of all parts. Release 0.3.0 has version 1, and 0.4.0 has version 2. Neither may continue a
+/// later file, because the check of balances would not know what they have scanned.
+const VERSION: i32 = 3;
 
 /// The state file, which no other reconciler can use while this value exists.
 pub(crate) struct StateFile {
@@ -45,12 +45,13 @@ fn initialize(path: &Path, cluster: &ClusterId) -> anyhow::Result<()> {
     check_version(&db)?;
     let owner: String = db.query_row("SELECT name FROM cluster", [], |row| row.get(0))?;
     ensure!(owner == cluster.as_str(), "it belongs to cluster {owner}, not {cluster}; set `state` to another file");
+
+    let transaction = db.unchecked_transaction()?;
     if !is_current(&db)? {
-        let transaction = db.unchecked_transaction()?;
         db.execute_batch(super::VERSION_2)?;
-        db.pragma_update(None, "user_version", VERSION)?;
-        transaction.commit()?;
     }
+    db.pragma_update(None, "user_version", VERSION)?;
+    transaction.commit()?;
     Ok(db.execute_batch(crate::deposits::TABLES)?)
 }
 
@@ -62,9 +63,9 @@ pub(crate) fn connect(path: &Path) -> anyhow::Result<Connection> {
     checked.with_context(|| format!("cannot use the state file {}", path.display()))
 }
 
-/// Whether the file has all tables. Only the holder of the lock upgrades it, because an older program may be using it.
+/// Whether the file has all shared tables. Only the lock's holder upgrades it, because an older program may be using it.
 pub(crate) fn is_current(db: &Connection) -> anyhow::Result<bool> {
-    Ok(db.pragma_query_value(None, "user_version", |row| row.get::<_, i32>(0))? == VERSION)
+    Ok(db.pragma_query_value(None, "user_version", |row| row.get::<_, i32>(0))? > 1)
 }
 
 fn check_version(db: &Connection) -> anyhow::Result<()> {
@@ -100,7 +101,7 @@ mod tests {
         assert_eq!(open_error(&path, "prod"), None);
         assert!(open_error(&path, "test").unwrap().contains("belongs to cluster prod"));
         db.pragma_update(None, "user_version", VERSION + 1).unwrap();
-        assert!(open_error(&path, "prod").unwrap().contains("it has version 3"));
+        assert!(open_error(&path, "prod").unwrap().contains("it has version 4"));
     }
 
     #[test]

@@ -42,7 +42,7 @@ impl Plan {
     }
 
     pub(super) fn busy(path: &str) -> Self {
-        Self::Wait(Notice::new("PATH_BUSY", format!("The payment waits for earlier ones from {path}.")))
+        Self::Wait(Notice::path_busy(path))
     }
 
     fn after_error(error: anyhow::Error) -> anyhow::Result<Self> {
@@ -115,8 +115,8 @@ impl Driver<'_> {
         let is_for_main = |queued: &Queued| {
             !queued.is_aside && !queued.is_cancelled && queued.from_path.as_ref().is_none_or(|path| *path == main_path)
         };
-        if queue.iter().any(is_for_main) && self.tolerate(|driver| driver.place(view, &main_path))?.flatten().is_none()
-        {
+        let for_main: Vec<_> = queue.iter().filter(|queued| is_for_main(queued)).collect();
+        if !for_main.is_empty() && self.holds_up(view, &for_main)? {
             queue.retain(|queued| !is_for_main(queued));
         }
         // Payments that have had to wait take turns behind the new ones.
@@ -172,7 +172,7 @@ impl Driver<'_> {
                     }
                     payment.progress.notice = Some(notice);
                     if payment.progress != before {
-                        self.outbox.write("describe", |write| write.payment(&payment))?;
+                        self.store_changes(&[(before, payment)])?;
                     }
                     self.has_advanced |= !was_postponed;
                     continue;
@@ -369,7 +369,7 @@ impl Driver<'_> {
     }
 
     /// The next nonce of the address at a path, unless the address cannot take another payment now.
-    fn place(&mut self, view: &View, path: &str) -> anyhow::Result<Option<Place>> {
+    pub(super) fn place(&mut self, view: &View, path: &str) -> anyhow::Result<Option<Place>> {
         let from = self.address(path)?;
         view.resume();
         let counts = self.counts(view, from)?;

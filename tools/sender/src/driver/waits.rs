@@ -21,7 +21,7 @@ impl Driver<'_> {
     /// Stores what callers see of the payments that hold a nonce.
     pub(super) fn describe(&mut self) -> anyhow::Result<()> {
         let mut changes = Vec::new();
-        for slot in self.observed() {
+        for slot in self.observed().filter(|slot| !slot.pace.is_described || self.unsettled.contains_key(&slot.key())) {
             for row in slot.payments() {
                 let mut payment = self.outbox.payment(row)?;
                 let before = payment.progress.clone();
@@ -31,6 +31,10 @@ impl Driver<'_> {
                 }
                 changes.extend((payment.progress != before).then_some((before, payment)));
             }
+        }
+
+        for (key, slot) in self.slots.iter_mut().filter(|((from, _), _)| self.counts.contains_key(from)) {
+            slot.pace.is_described = slot.mined.is_some() && !self.unsettled.contains_key(key);
         }
         self.store_changes(&changes)
     }

@@ -44,6 +44,12 @@ impl Flow {
         self.lose(other.lost);
     }
 
+    /// Combines two accounts of the same block, each of which may have missed something.
+    #[must_use]
+    pub fn at_least(self, other: Self) -> Self {
+        Self { gained: self.gained.max(other.gained), lost: self.lost.max(other.lost) }
+    }
+
     /// By how much the balance has grown, or zero.
     pub fn net_gain(&self) -> U256 {
         self.gained.saturating_sub(self.lost)

@@ -89,9 +89,12 @@ pub async fn record_undelivered(site: &Site, anvil: &Anvil, wallet: &Wallet, rec
     Facts { journal, delivered, complete }
 }
 
+/// An increase that is older than the file keeps its deposit's ID, but may have been reported before.
 pub fn check_rebuilt(site: &Site, recorded: &Facts) {
     reconcile(site, 0, REBUILT);
-    assert_same_events(&events(site, REBUILT, BEGINNING), &recorded.complete);
+    let expected = json!(recorded.complete).to_string().replace("unexplained_increase", "possible_repeat");
+    let expected: Vec<Value> = serde_json::from_str(&expected).unwrap();
+    assert_same_events(&events(site, REBUILT, BEGINNING), &expected);
 }
 
 /// The sweeps, the gas and the fundings in `paid` are reconciled, and none of them is a deposit.

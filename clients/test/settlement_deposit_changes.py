@@ -1,0 +1,101 @@
+"""No customer's money is lost or repeated in silence when the configuration or the state file changes."""
+
+import shutil
+import sys
+from typing import Any
+
+import settlement
+import settlement_deposits
+from rpc_proxy import RpcError
+from settlement import CHAIN, ETHER, TOKEN, transfer
+
+
+class Changes(settlement_deposits.DepositTest):
+    def pay_from_contract(self, address: str, ethers: int) -> None:
+        wei = ethers * ETHER
+        self.call(settlement_deposits.DISPERSE, "disperseEther(address[],uint256[])", [address], [wei], value=wei)
+
+    def assert_reviews(self, *expected: str) -> None:
+        """An increase is read at the head, and reported when that block is final."""
+        self.assert_outcomes()
+        self.assert_outcomes(*expected)
+
+    def findings(self) -> list[str]:
+        return [finding["kind"] for finding in self.report["findings"]]
+
+    def test_an_increase_is_reported_once_across_new_paths_and_starting_blocks(self) -> None:
+        self.settings["deposits"] = ["m/0/1"]
+        self.assert_outcomes()
+        start = self.report["chains"][0]["final_block"]
+        self.pay_from_contract(self.alice, 5)
+        self.pay_from_contract(self.bob, 2)
+        self.assertEqual(self.news(), [])
+
+        self.settings["paths"].append("m/5/0")
+        self.settings["deposits"] = ["m/0/*"]
+        self.assert_outcomes("unexplained_increase 5 ETH")
+        self.settings["starting_block"] = {CHAIN: start}
+        self.assert_outcomes("possible_repeat 2 ETH")
+        self.assert_outcomes()
+        self.assertEqual(self.report["verdict"], "reconciled")
+
+    def test_skipped_blocks_are_a_finding_and_their_funds_a_review(self) -> None:
+        self.chain.transact(**transfer(self.alice, TOKEN))
+        self.assert_outcomes("final 1 USDC")
+        self.chain.transact(**transfer(self.alice, 2 * TOKEN))
+        self.settings["starting_block"] = {CHAIN: self.chain.head()}
+        self.chain.transact(**transfer(self.alice, 4 * TOKEN))
+        self.assert_outcomes("possible_repeat 2 USDC", "final 4 USDC")
+        self.assertEqual(self.findings(), ["uncertain_deposits"])
+
+    def test_without_old_state_an_older_balance_is_a_review_and_a_finding(self) -> None:
+        def prune(params: list[Any]) -> None:
+            if int(params[1], 16) < self.chain.head():
+                raise RpcError(-32000, "missing trie node")
+
+        self.use_proxy().before["eth_getBalance"] = prune
+        self.pay_from_contract(self.alice, 5)
+        self.assert_reviews("possible_repeat 5 ETH")
+        self.assertEqual(self.findings(), ["uncertain_deposits"])
+
+    @settlement.long_run
+    def test_a_restored_state_file_warns_of_the_repeat(self) -> None:
+        self.assert_outcomes()
+        state = self.reconciler.file.parent / self.reconciler.config["state"]
+        copies = {file: shutil.copy(file, f"{file}.copy") for file in list(state.parent.glob(f"{state.name}*"))}
+        self.pay_from_contract(self.alice, 5)
+        self.assert_reviews("unexplained_increase 5 ETH")
+
+        for file, copy in copies.items():
+            shutil.move(copy, file)
+        self.cursor = "0"
+        self.assert_reviews("possible_repeat 5 ETH")
+
+    def test_a_rescan_that_cannot_finish_holds_back_only_earlier_deposits_of_new_customers(self) -> None:
+        def prune(params: list[Any]) -> None:
+            if params == [early["blockNumber"], True]:
+                raise RpcError(4444, "pruned history unavailable")
+
+        self.settings["deposits"] = ["m/0/1"]
+        early = self.chain.transact(**transfer(self.bob, TOKEN))
+        self.assert_outcomes()
+        proxy = self.use_proxy()
+        proxy.before["eth_getBlockByNumber"] = prune
+        self.settings["deposits"] = ["m/0/*"]
+        self.chain.transact(**transfer(self.alice, 2 * TOKEN))
+        self.chain.transact(to=self.bob, value=hex(ETHER))
+        self.assert_outcomes("final 2 USDC", "final 1 ETH")
+        self.assertEqual(self.report["verdict"], "unknown")
+
+        proxy.reset()
+        self.assert_outcomes("final 1 USDC")
+        self.assertEqual((self.report["verdict"], self.report["differences"]), ("reconciled", []))
+
+    def test_coins_that_the_balance_lacks_are_not_credited(self) -> None:
+        self.chain.transact(to=self.alice, value=hex(ETHER))
+        self.chain.rpc("anvil_setBalance", self.alice, hex(ETHER - 1))
+        self.assert_reviews("amount_mismatch 1 ETH")
+
+
+if __name__ == "__main__":
+    settlement.main(sys.modules[__name__], settlement_deposits)

@@ -1,0 +1,109 @@
+//! Continues the scan of a state file that an earlier release has written, or that was restored from a copy.
+
+use super::books::{Book, Opening};
+use super::flows::Account;
+use super::increases::{Origin, Surplus};
+use super::lanes::Lane;
+use super::store::{Int, Store, json, number};
+use super::watch::COIN;
+use crate::config::{INDEX_MAX, PathRange};
+use crate::deposits::Deposit;
+use alloy_primitives::Address;
+use rusqlite::{Row, params};
+use std::os::unix::fs::MetadataExt as _;
+use std::time::UNIX_EPOCH;
+use tally_domain::KeyName;
+
+/// The mark with the last block that release 0.3.0 has made final. It has not recorded what blocks move.
+const FLOWS_AFTER: &str = "flows after";
+
+/// The mark that tells the state file from its copies. Files without books lack it.
+const IDENTITY: &str = "file identity";
+
+impl Store<'_> {
+    pub(super) fn upgrade(self) -> anyhow::Result<()> {
+        let identity = self.file_identity()?;
+        self.atomically(|| {
+            if !self.db.prepare("SELECT 1 FROM pragma_table_info('evm_blocks') WHERE name = 'is_early'")?.exists([])? {
+                self.db.execute_batch("ALTER TABLE evm_blocks ADD COLUMN is_early INTEGER NOT NULL DEFAULT 1")?;
+            }
+            if self.mark(FLOWS_AFTER)?.is_none() {
+                self.add_flows()?;
+            }
+            match self.mark(IDENTITY)? {
+                None => self.convert_openings()?,
+                // The original may have reported increases after the copy was made.
+                Some(original) if original != identity => self.forget_first_reading(|_| true)?,
+                Some(_) => {}
+            }
+            self.set_mark(IDENTITY, identity)
+        })
+    }
+
+    /// A new file may reuse a deleted one's inode, and not every file system has creation times.
+    fn file_identity(self) -> anyhow::Result<u64> {
+        let Some(path) = self.db.path().filter(|path| !path.is_empty()) else { return Ok(0) };
+        let metadata = std::fs::metadata(path)?;
+        let created = metadata.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+        Ok(metadata.ino() ^ created.unwrap_or_default().as_nanos() as u64)
+    }
+
+    /// For release 0.3.0: its unfinished blocks are read again, and requests that share a transaction are settled again.
+    fn add_flows(self) -> anyhow::Result<()> {
+        let finished = self.lane(Lane::Past)?.or(self.lane(Lane::Tip)?).map_or(0, |lane| lane.agreed);
+        self.rescan_after(finished)?;
+        self.run(
+            "UPDATE evm_requests SET is_due = 1 WHERE chain = ?1 AND (address, digest) IN (
+                 SELECT address, digest FROM evm_requests WHERE chain = ?1 GROUP BY 1, 2 HAVING count(*) > 1)",
+            &[],
+        )?;
+        self.set_mark(FLOWS_AFTER, finished)
+    }
+
+    /// For release 0.4.0: its openings become books, and its waiting increases keep their IDs.
+    fn convert_openings(self) -> anyhow::Result<()> {
+        let tokens: String = self.value("SELECT tokens FROM evm_chains WHERE chain = ?1", &[])?.unwrap_or_default();
+        let query = "SELECT k.key, start, paths, has_coin, block, cause FROM evm_keys k
+                     LEFT JOIN evm_customers USING (chain, key)
+                     LEFT JOIN evm_openings o ON o.chain = ?1 AND o.key = k.key AND asset = ?2 WHERE k.chain = ?1";
+        for asset in tokens.split_whitespace().map(str::parse::<Address>).chain([Ok(COIN)]) {
+            let asset = asset?;
+            self.rows(query, params![asset.as_slice()], |row| self.convert_opening(asset, row))?;
+        }
+
+        let take = "DELETE FROM evm_increases WHERE chain = ?1 RETURNING body";
+        for Deposit { contract, address, units, block, .. } in self.rows(take, &[], |row| json(row, "body"))? {
+            let account = Account { asset: contract.map_or(Ok(COIN), |text| text.parse())?, address: address.parse()? };
+            let since = self.reading_before(account, block)?.map_or(0, |previous| previous.block);
+            self.put_surplus(&Surplus { account, since, block, units: units.parse()?, origin: Origin::New })?;
+        }
+
+        // That release has not recorded the periods in which a coin was short.
+        self.check_books_again_after(0)?;
+        self.run("DELETE FROM evm_openings WHERE chain = ?1", &[])?;
+        self.run("DELETE FROM evm_customers WHERE chain = ?1", &[]).map(drop)
+    }
+
+    fn convert_opening(self, asset: Address, row: &Row<'_>) -> anyhow::Result<()> {
+        let key = KeyName::parse(row.get_ref("key")?.as_str()?)?;
+        let mut book = Book::new(&key, asset, "", number(row, "start")?);
+        book.is_scanned = self.lane(Lane::Past)?.is_none();
+        book.first_read = row.get::<_, Option<Int>>("block")?.map(|Int(block)| block);
+        book.opening = match row.get("cause")? {
+            Some(cause) => Opening::Missing { cause },
+            None if book.first_read.is_some() => Opening::Read,
+            None if self.mark(FLOWS_AFTER)? > Some(book.start) => {
+                Opening::Missing { cause: "release 0.3.0 has scanned the earlier blocks".into() }
+            }
+            None => Opening::Due,
+        };
+        self.put_book(&book)?;
+
+        let paths: Option<String> = row.get("paths")?;
+        let paths: Vec<_> = paths.unwrap_or_default().split_whitespace().map(String::from).collect();
+        if !paths.is_empty() && (asset != COIN || row.get("has_coin")?) {
+            self.put_book(&Book { customers: Some(PathRange::from_patterns(&paths, INDEX_MAX)?), ..book })?;
+        }
+        Ok(())
+    }
+}
