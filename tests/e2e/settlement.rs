@@ -1,6 +1,6 @@
 //! `tally send` and `tally reconcile` with a cluster and real chains. The scripts are in `clients/test`.
 
-use crate::harness::{programs, stock};
+use crate::harness::{programs, released, stock};
 use crate::packages::run_script;
 
 /// With `TALLY_LONG_RUN` set, as by `cargo xtask long settlement`, the script also runs its slow tests.
@@ -21,6 +21,19 @@ fn sender_follows_a_daily_total_and_the_risk_provider() {
 #[test]
 fn random_histories_pay_once_and_report_the_truth() {
     run_script("payments.py", |python| python.env("ANVIL", stock::anvil()).env("LIBFAKETIME", programs::libfaketime()));
+}
+
+/// Runs fixed seeds, or those that `TALLY_EXCHANGE_SEED` and `TALLY_EXCHANGE_SECONDS` select. With
+/// `TALLY_EXCHANGE_RELEASE` set, it runs the programs of the last release, and must find their known faults.
+#[test]
+fn deposits_are_right_on_imperfect_nodes() {
+    run_script("hot_wallet_habits.py", |python| {
+        if std::env::var_os("TALLY_EXCHANGE_RELEASE").is_some() {
+            python.env("RELEASED_PROGRAMS", released::program("tally").parent().unwrap());
+            python.env_remove(programs::DIGEST_VARIABLE);
+        }
+        python.env("ANVIL", stock::anvil())
+    });
 }
 
 /// Runs one small history or, with `TALLY_LONG_RUN` set, one with 10,000 deposit addresses.

@@ -77,7 +77,9 @@ pub(crate) const PARTS: &[Part] = &[
     Part { name: "administration/disputes", minutes: 20, run: disputes },
     Part { name: "known-faults", minutes: 10, run: known_faults },
     Part { name: "payments", minutes: 18, run: payments },
-    Part { name: "exchange", minutes: 12, run: |root| with_slow_cases(root, "settlement::books_of_an_exchange") },
+    Part { name: "exchange/large", minutes: 12, run: |root| with_slow_cases(root, "settlement::books_of_an_exchange") },
+    Part { name: "exchange/habits", minutes: 18, run: exchange_habits },
+    Part { name: "exchange/known-faults", minutes: 12, run: exchange_known_faults },
     Part { name: "restrictive", minutes: 16, run: restrictive },
     Part { name: "reproducible", minutes: 150, run: reproducible },
     Part { name: "speed", minutes: 150, run: speed::run },
@@ -159,6 +161,17 @@ fn payments(root: &Path) -> anyhow::Result<()> {
     /// How long new histories are started. One takes about half a minute.
     const SECONDS: &str = "900";
     cluster_tests(root, "settlement::random_histories", "TALLY_PAYMENTS_SECONDS", SECONDS)
+}
+
+fn exchange_habits(root: &Path) -> anyhow::Result<()> {
+    /// How long new histories are started. One takes about half a minute.
+    const SECONDS: &str = "900";
+    cluster_tests(root, "settlement::deposits_are_right", "TALLY_EXCHANGE_SECONDS", SECONDS)
+}
+
+fn exchange_known_faults(root: &Path) -> anyhow::Result<()> {
+    released::programs(root)?;
+    cluster_tests(root, "settlement::deposits_are_right", "TALLY_EXCHANGE_RELEASE", "1")
 }
 
 fn restrictive(root: &Path) -> anyhow::Result<()> {
