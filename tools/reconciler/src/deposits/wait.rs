@@ -36,7 +36,7 @@ impl Wait {
             Self::Endpoints => "too few endpoints confirm the block, or one contradicts it; if this lasts, check `rpc`",
             Self::Decimals => "the token has not confirmed its decimals; compare assets.toml with its `decimals()`",
             Self::Balance => "no later balance confirms them yet; if this lasts, check the endpoints and the token",
-            Self::Rescan => "earlier blocks are being scanned for a new address or asset; keep the reconciler running",
+            Self::Rescan => "earlier blocks are scanned for a new address, asset or endpoint; see the other doubts",
         }
     }
 }
