@@ -15,6 +15,9 @@ use rusqlite::params;
 use tally_chain_rpc::{Kind, NoAgreement};
 use tally_settlement::evm::{Block, BlockTrace, Header, InnerTransfer};
 
+/// How geth and its forks say that they cannot execute one block again. Waiting does not cure that.
+const REPLAY_FAILURES: [&str; 4] = ["tracing failed", "insufficient funds", "top-level calls", "processing block"];
+
 /// A block's transfers from or to watched addresses, or why an endpoint cannot trace it.
 type Trace = Result<Vec<InnerTransfer>, String>;
 
@@ -111,6 +114,7 @@ fn fetch(source: &Source, block: Header) -> anyhow::Result<Trace> {
             ensure_current(source, block.number, block.hash)?;
             Ok(Err(error.message))
         }
+        Err(error) if REPLAY_FAILURES.iter().any(|words| error.message.contains(words)) => Ok(Err(error.message)),
         Err(error) => bail!("`coin_transfers` needs traces, but {error}"),
     }
 }
