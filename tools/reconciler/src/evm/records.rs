@@ -182,7 +182,12 @@ impl Scan<'_> {
             let (signed, kind) = match shown {
                 Shown::Transaction(signed) => {
                     let receipt = receipt(signed.transaction)?;
-                    ensure!(receipt.block_hash == block.header.hash, changed(source));
+                    if is_misplaced(source, block, receipt)? {
+                        // Only the entry in the receipt's block may account for the nonce.
+                        let kind = UseKind::Unverified { reason: "its receipt is of another block".into() };
+                        uses.push(Use { address: signed.signer, nonce: None, transaction: signed.transaction, kind });
+                        continue;
+                    }
                     flows.add_transaction(signed, receipt);
                     let execution = receipt.execution.clone();
                     (signed, UseKind::Transaction { digest: signed.digest, r: signed.r, execution })
