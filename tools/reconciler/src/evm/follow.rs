@@ -64,7 +64,8 @@ impl Scan<'_> {
     pub(super) fn attempt<T>(&self, lane: Lane, source: &Source, work: impl Fn() -> anyhow::Result<T>) -> Option<T> {
         source.head()?;
         let began = Instant::now();
-        let others = self.sources.iter().filter_map(Source::head).count() - 1;
+        let is_working = |other: &&Source| other.head().is_some() && !other.failures.borrow().contains_key(&lane);
+        let others = self.sources.iter().filter(is_working).filter(|other| other.name() != source.name()).count();
         let may_rest = lane == Lane::Past || self.quorum.is_met(others);
         let resting = source.failures.borrow_mut().remove(&lane).filter(|last| may_rest && began < last.retry_at);
         let failure = match resting {
