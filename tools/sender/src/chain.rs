@@ -7,6 +7,7 @@ mod data_fee;
 mod final_balance;
 mod finality;
 mod funded;
+mod outages;
 mod witnesses;
 
 pub(crate) use final_balance::Sightings;
@@ -20,6 +21,7 @@ use crate::slot::{Inclusion, Slot};
 use crate::text::Text;
 use alloy_primitives::{Address, B256, Bytes, U256, keccak256};
 use anyhow::{anyhow, bail};
+use outages::Outages;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -27,7 +29,7 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tally_chain_rpc::evm::{BalanceReader, Hex, Quantity};
+use tally_chain_rpc::evm::{BalanceReader, Hex, Quantity, decimals};
 use tally_chain_rpc::{Endpoint, Head, HeadError, HeadReader, Kind, Quorum, RpcError};
 use tally_cli_support::output::UsageError;
 use witnesses::{Absence, Witness, Witnesses};
@@ -45,9 +47,10 @@ pub(crate) struct Chain {
     reader: HeadReader,
     /// The last reading, in the order of the endpoints.
     heads: Mutex<Vec<Result<Head, HeadError>>>,
+    outages: Outages,
 }
 
-/// The chain as the endpoint with the highest block sees it.
+/// The chain as the endpoint with the highest block sees it. If a call fails there, another one answers.
 pub(crate) struct View<'a> {
     endpoint: &'a Endpoint,
     witnesses: Witnesses<'a>,
@@ -82,11 +85,19 @@ impl Chain {
         let endpoints = Endpoint::all(&config.rpc).map_err(|error| UsageError(format!("`rpc`: {error}")))?;
         let endpoints: Vec<_> = endpoints.into_iter().map(Arc::new).collect();
         let reader = HeadReader::new(endpoints.clone(), config.chain_id, config.confirmations);
-        Ok(Self { id: config.chain_id, quorum: config.quorum, endpoints, reader, heads: Mutex::default() })
+        let outages = Outages::default();
+        Ok(Self { id: config.chain_id, quorum: config.quorum, endpoints, reader, heads: Mutex::default(), outages })
     }
 
+    /// An endpoint with a recent outage counts as silent, as long as the others are a quorum.
     pub(crate) fn read_heads(&self) {
-        *self.heads.lock() = self.reader.read(HEAD_PATIENCE);
+        let heads = self.reader.read(HEAD_PATIENCE);
+        let reliable = self.endpoints.iter().zip(heads.clone()).map(|(endpoint, head)| {
+            head.and_then(|head| self.outages.recent(endpoint).map(HeadError::Rpc).map_or(Ok(head), Err))
+        });
+        let reliable: Vec<_> = reliable.collect();
+        let working = reliable.iter().flatten().filter(|head| head.lag.is_none() && head.final_block.is_ok()).count();
+        *self.heads.lock() = if self.quorum.is_met(working) { reliable } else { heads };
     }
 
     fn last_heads(&self) -> impl Iterator<Item = (&Endpoint, Result<Head, HeadError>)> {
@@ -99,7 +110,7 @@ impl Chain {
             let witness = head.and_then(|head| Ok(Witness { endpoint, final_block: head.final_block.clone()?, head }));
             (endpoint.name(), witness)
         });
-        Witnesses { quorum: self.quorum, all: all.collect() }
+        Witnesses { quorum: self.quorum, all: all.collect(), outages: &self.outages }
     }
 
     pub(crate) fn view(&self) -> anyhow::Result<View<'_>> {
@@ -118,7 +129,7 @@ impl Chain {
         for Witness { endpoint, head, final_block } in candidates {
             // An endpoint's finality can stall while its head moves on.
             let final_block = witnesses.final_block().unwrap_or(0).max(final_block).min(head.latest.number);
-            match market(endpoint, &head) {
+            match market(endpoint, &head).inspect_err(|error| self.outages.note(error)) {
                 Ok(market) => return Ok(View { endpoint, witnesses, final_block, market }),
                 Err(error) => failure = error.into(),
             }
@@ -215,11 +226,38 @@ fn count(endpoint: &Endpoint, from: Address, tag: &str) -> Result<u64, RpcError>
     endpoint.call("eth_getTransactionCount", json!([Text(from), tag])).map(|Quantity(count)| count)
 }
 
+/// Calls a function that returns a number. An address without code returns nothing.
+fn read_number(endpoint: &Endpoint, contract: Address, data: &[u8]) -> Result<Option<U256>, RpcError> {
+    let call = json!({ "to": Text(contract), "data": Hex(data.to_vec()) });
+    let Text::<Bytes>(word) = endpoint.call("eth_call", json!([call, "latest"]))?;
+    Ok(word.first_chunk::<32>().map(|word| U256::from_be_bytes(*word)))
+}
+
 impl View<'_> {
+    /// The endpoints that keep up and have had no recent outage, beginning with the highest block.
+    fn readers(&self) -> Vec<&Endpoint> {
+        let mut current: Vec<_> = self.witnesses.present().filter(|witness| witness.head.lag.is_none()).collect();
+        current.retain(|witness| self.witnesses.outages.recent(witness.endpoint).is_none());
+        current.sort_by_key(|witness| std::cmp::Reverse(witness.head.latest.number));
+        current.iter().map(|witness| witness.endpoint).collect()
+    }
+
+    fn read<T>(&self, call: impl Fn(&Endpoint) -> Result<T, RpcError>) -> Result<T, RpcError> {
+        let ask = |endpoint: &Endpoint| call(endpoint).inspect_err(|error| self.witnesses.outages.note(error));
+        let mut readers = self.readers().into_iter();
+        let mut answer = ask(readers.next().unwrap_or(self.endpoint));
+        for endpoint in readers {
+            // A refusal says more about the call than a fault of the next endpoint.
+            answer =
+                answer.or_else(|old| ask(endpoint).map_err(|new| if old.kind == Kind::Refused { old } else { new }));
+        }
+        answer
+    }
+
     /// Call this before the work on each payment or address. The endpoint has answered in this pass, so a call that has
     /// since looked like an outage may have failed for its own content.
     pub(crate) fn resume(&self) {
-        self.endpoint.allow_probe();
+        self.readers().first().copied().unwrap_or(self.endpoint).allow_probe();
     }
 
     /// Fails if too few endpoints answer and keep up for new blocks to become final.
@@ -227,64 +265,66 @@ impl View<'_> {
         witnesses::agree(self.witnesses.quorum, "their heads", self.witnesses.health()).map(drop)
     }
 
-    pub(crate) fn decimals(&self, token: Address) -> Result<Option<U256>, RpcError> {
-        tally_chain_rpc::evm::decimals(self.endpoint, token)
+    /// A number from any endpoint counts, unless another one contradicts it.
+    pub(crate) fn decimals(&self, token: Address) -> anyhow::Result<Option<U256>> {
+        let ask = |endpoint: &Endpoint| decimals(endpoint, token).inspect_err(|e| self.witnesses.outages.note(e));
+        let mut stated = self.readers().into_iter().filter_map(|reader| Some((reader.name(), ask(reader).ok()??)));
+        let Some((name, number)) = stated.next() else { return Ok(self.read(ask)?) };
+        match stated.find(|(_, other)| *other != number) {
+            Some((other, _)) => Err(witnesses::disagreement(name, other, "a token's decimals").into()),
+            None => Ok(Some(number)),
+        }
     }
 
     pub(crate) fn counts(&self, from: Address) -> Result<Counts, RpcError> {
-        let mined = count(self.endpoint, from, "latest")?;
-        Ok(Counts { mined, pooled: count(self.endpoint, from, "pending")?.max(mined) })
+        let mined = self.read(|endpoint| count(endpoint, from, "latest"))?;
+        Ok(Counts { mined, pooled: self.read(|endpoint| count(endpoint, from, "pending"))?.max(mined) })
     }
 
     /// The balance in the native coin or in a token. Returns `None` if the token's contract does not exist.
     pub(crate) fn balance(&self, from: Address, token: Option<Text<Address>>) -> Result<Option<U256>, RpcError> {
         let Some(token) = token else {
-            return self.endpoint.call("eth_getBalance", json!([Text(from), "latest"])).map(|Hex(wei)| Some(wei));
+            let Hex::<U256>(wei) = self.read(|reader| reader.call("eth_getBalance", json!([Text(from), "latest"])))?;
+            return Ok(Some(wei));
         };
-        match self.read_number(token.0, [BALANCE_OF.as_slice(), from.into_word().as_slice()].concat())? {
+        let data = [BALANCE_OF.as_slice(), from.into_word().as_slice()].concat();
+        self.read(|endpoint| match read_number(endpoint, token.0, &data)? {
             None if self.has_code(token.0)? => Err(RpcError {
-                endpoint: self.endpoint.name().into(),
+                endpoint: endpoint.name().into(),
                 method: "eth_call".into(),
                 kind: Kind::Invalid,
                 code: None,
                 message: "no balance, although the token has code".into(),
             }),
             balance => Ok(balance),
-        }
+        })
     }
 
     pub(crate) fn balances(&self, owners: &[Address], token: Option<Text<Address>>) -> Result<Vec<U256>, RpcError> {
-        BalanceReader::new(self.endpoint, token.map(|token| token.0), None)?.read(owners)
+        self.read(|endpoint| BalanceReader::new(endpoint, token.map(|token| token.0), None)?.read(owners))
     }
 
     /// Some tokens refuse a transfer without reverting, which an estimate does not show. Others return nothing at all.
     pub(crate) fn returns_false(&self, from: Address, transfer: &Transfer) -> Result<bool, RpcError> {
         let Some(token) = transfer.token else { return Ok(false) };
         let call = json!({ "from": Text(from), "to": token, "data": Hex(transfer.call().input) });
-        let Text::<Bytes>(result) = self.endpoint.call("eth_call", json!([call, "latest"]))?;
+        let Text::<Bytes>(result) = self.read(|endpoint| endpoint.call("eth_call", json!([call, "latest"])))?;
         Ok(result.starts_with(B256::ZERO.as_slice()))
-    }
-
-    /// Calls a function that returns a number. An address without code returns nothing.
-    fn read_number(&self, contract: Address, data: Vec<u8>) -> Result<Option<U256>, RpcError> {
-        let Text::<Bytes>(word) =
-            self.endpoint.call("eth_call", json!([{ "to": Text(contract), "data": Hex(data) }, "latest"]))?;
-        Ok(word.first_chunk::<32>().map(|word| U256::from_be_bytes(*word)))
     }
 
     pub(crate) fn estimate(&self, from: Address, transfer: &Transfer) -> Result<Estimate, RpcError> {
         let Call { to, value, input } = transfer.call();
         let call = json!({ "from": Text(from), "to": Text(to), "value": Hex(value), "data": Hex(input) });
-        match self.endpoint.call("eth_estimateGas", json!([call])) {
+        let estimate = self.read(|endpoint| match endpoint.call("eth_estimateGas", json!([call])) {
             Ok(Quantity(gas)) => Ok(Estimate::Gas(gas)),
-            Err(error) if error.kind != Kind::Refused => Err(error),
-            Err(error) if is_failed_execution(&error) => Ok(Estimate::Reverts(error)),
-            Err(error) => Ok(Estimate::Unclear(error)),
-        }
+            Err(error) if error.kind == Kind::Refused && is_failed_execution(&error) => Ok(Estimate::Reverts(error)),
+            Err(error) => Err(error),
+        });
+        estimate.or_else(|error| if error.kind == Kind::Refused { Ok(Estimate::Unclear(error)) } else { Err(error) })
     }
 
     /// The block that has one of the slot's signed versions now.
     pub(crate) fn inclusion(&self, slot: &Slot) -> Result<Option<Inclusion>, RpcError> {
-        Ok(finality::own_receipt(self.endpoint, slot)?.map(|receipt| receipt.inclusion()))
+        Ok(self.read(|endpoint| finality::own_receipt(endpoint, slot))?.map(|receipt| receipt.inclusion()))
     }
 }

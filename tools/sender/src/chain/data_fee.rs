@@ -1,6 +1,6 @@
 //! The *data fee*, which some rollups take from the sender's balance in addition to the gas.
 
-use super::View;
+use super::{View, read_number};
 use crate::refusal::is_failed_execution;
 use crate::slot::Draft;
 use alloy_primitives::{Address, B256, U256, address, keccak256};
@@ -34,8 +34,8 @@ impl View<'_> {
 
     /// Returns `None` if the chain lacks the contract or the function.
     fn quote(&self, oracle: Address, function: &str, arguments: &[u8]) -> Result<Option<u128>, RpcError> {
-        let data = keccak256(function).iter().take(4).chain(arguments).copied().collect();
-        match self.read_number(oracle, data) {
+        let data: Vec<u8> = keccak256(function).iter().take(4).chain(arguments).copied().collect();
+        match self.read(|endpoint| read_number(endpoint, oracle, &data)) {
             Err(error) if error.kind == Kind::Refused && (is_failed_execution(&error) || !self.has_code(oracle)?) => {
                 Ok(None)
             }
@@ -44,7 +44,8 @@ impl View<'_> {
     }
 
     pub(crate) fn has_code(&self, contract: Address) -> Result<bool, RpcError> {
-        let Hex::<Vec<u8>>(code) = self.endpoint.call("eth_getCode", json!([Hex(contract), "latest"]))?;
+        let Hex::<Vec<u8>>(code) =
+            self.read(|endpoint| endpoint.call("eth_getCode", json!([Hex(contract), "latest"])))?;
         Ok(!code.is_empty())
     }
 }

@@ -1,8 +1,13 @@
 //! Puts one question to all endpoints. A *witness* is an endpoint that has stated its head and its final block.
 
+use super::outages::Outages;
 use crate::payment::Notice;
-use tally_chain_rpc::{Endpoint, Head, HeadError, NoAgreement, Quorum};
+use tally_chain_rpc::{Endpoint, Head, HeadError, NoAgreement, Quorum, RpcError};
+use tally_cli_support::clock::now;
 use tally_cli_support::output::error_chain;
+
+/// Endpoints that stall together show no lag. Ethereum makes 50 blocks in this time.
+const HEAD_AGE_MAX_MS: u64 = 10 * 60 * 1000;
 
 #[derive(Clone)]
 pub(super) struct Witness<'a> {
@@ -15,6 +20,7 @@ pub(super) struct Witness<'a> {
 pub(super) struct Witnesses<'a> {
     pub(super) quorum: Quorum,
     pub(super) all: Vec<(&'a str, Result<Witness<'a>, HeadError>)>,
+    pub(super) outages: &'a Outages,
 }
 
 /// Why an endpoint has no answer.
@@ -50,16 +56,17 @@ impl<'a> Witnesses<'a> {
         mut question: impl FnMut(&Witness<'a>) -> anyhow::Result<Option<T>>,
     ) -> Vec<Answer<'a, T>> {
         let failed = |error: anyhow::Error| Absence::Fault(Notice::new("RPC_FAILED", error_chain(&error)));
+        let note = |error: &anyhow::Error| error.downcast_ref::<RpcError>().map_or((), |e| self.outages.note(e));
         let mut answer = |witness: &Result<Witness<'a>, HeadError>| -> Result<T, Absence> {
             let witness = witness.as_ref().map_err(|error| failed(error.clone().into()))?;
-            question(witness).map_err(failed)?.ok_or_else(|| witness.absence())
+            question(witness).inspect_err(note).map_err(failed)?.ok_or_else(|| witness.absence())
         };
         self.all.iter().map(|(name, witness)| (*name, answer(witness))).collect()
     }
 
     /// Which endpoints answer and keep up. It makes no call.
     pub(super) fn health(&self) -> Vec<Answer<'a, ()>> {
-        self.ask(|witness| Ok(witness.head.lag.is_none().then_some(())))
+        self.ask(|witness| Ok(matches!(witness.absence(), Absence::NotYet).then_some(())))
     }
 
     /// Turns the lack of a final value into an error, if the endpoints are why it is not final.
@@ -95,11 +102,13 @@ impl<'a> Witnesses<'a> {
 
 impl Witness<'_> {
     fn absence(&self) -> Absence {
-        if self.head.lag.is_none() {
-            return Absence::NotYet;
-        }
+        let fault = match self.head.lag {
+            Some(_) => "lags behind the others",
+            None if self.head.latest.time.plus(HEAD_AGE_MAX_MS) < now() => "has no recent block",
+            None => return Absence::NotYet,
+        };
         // With block numbers, the text would be stored and logged again in each pass.
-        let detail = format!("endpoint `{}` lags behind the others; check its node", self.endpoint.name());
+        let detail = format!("endpoint `{}` {fault}; check its node", self.endpoint.name());
         Absence::Fault(Notice::new("ENDPOINT_BEHIND", detail))
     }
 }

@@ -6,25 +6,24 @@ use crate::chain::View;
 use crate::payment::{Notice, Payment, parse_amount};
 use crate::text::Text;
 use alloy_primitives::{Address, U256};
-use tally_chain_rpc::RpcError;
 
 pub(super) const DECIMALS_MISMATCH: &str = "DECIMALS_MISMATCH";
 
 impl Driver<'_> {
-    pub(super) fn asset_mismatch(&mut self, view: &View, asset: &Asset) -> Result<Option<Notice>, RpcError> {
+    pub(super) fn asset_mismatch(&mut self, view: &View, asset: &Asset) -> anyhow::Result<Option<Notice>> {
         let decimals = self.decimals(view, asset.token)?;
         let other = decimals.filter(|decimals| *decimals != U256::from(asset.decimals));
         Ok(other.map(|decimals| mismatch(&asset.symbol, decimals)))
     }
 
     /// A payment keeps the units that it got when it was added, so a corrected bundle must not release it.
-    pub(super) fn payment_mismatch(&mut self, view: &View, payment: &Payment) -> Result<Option<Notice>, RpcError> {
+    pub(super) fn payment_mismatch(&mut self, view: &View, payment: &Payment) -> anyhow::Result<Option<Notice>> {
         let Some(decimals) = self.decimals(view, payment.transfer.token)? else { return Ok(None) };
         let units = parse_amount(&payment.terms.amount, decimals.saturating_to());
         Ok((units != Ok(payment.transfer.units)).then(|| mismatch(&payment.terms.asset, decimals)))
     }
 
-    fn decimals(&mut self, view: &View, token: Option<Text<Address>>) -> Result<Option<U256>, RpcError> {
+    fn decimals(&mut self, view: &View, token: Option<Text<Address>>) -> anyhow::Result<Option<U256>> {
         let Some(Text(token)) = token else { return Ok(None) };
         let decimals = view.decimals(token)?;
         if decimals.is_none() && self.without_decimals.insert(token) {
