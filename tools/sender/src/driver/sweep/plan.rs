@@ -60,22 +60,39 @@ impl Planner<'_, '_> {
         let chain = self.driver.chain.clone();
         let view = chain.view()?;
         let nonce = view.counts(*address)?.pooled.max(self.driver.outbox.next_nonce(*address)?);
-        // A failure holds the address until a person has sent a transaction from it.
-        for tried in nonce.saturating_sub(1)..=nonce {
-            if let Some(Payment { terms, progress, .. }) = self.driver.outbox.find(&id("sweep", path, tried))?
-                && matches!(progress.state, State::Failed | State::Unknown | State::Cancelled)
-                && (tried == nonce || progress.place.is_some())
-            {
-                let advice = "and then sweep the address once with `tally send pay --from-path`";
-                return stays("SWEEP_FAILED", format!("Check `tally send status {}`, {advice}.", terms.id));
+        // A failure holds its token, or else the address, until a person has sent a transaction from there.
+        let mut held = Vec::new();
+        for tried in (0..=nonce).rev() {
+            match self.driver.outbox.find(&id("sweep", path, tried))? {
+                Some(Payment { terms, transfer, progress, .. })
+                    if matches!(progress.state, State::Failed | State::Unknown | State::Cancelled)
+                        && (tried == nonce || progress.place.is_some()) =>
+                {
+                    let advice = "and then sweep the address once with `tally send pay --from-path`";
+                    let detail = format!("Check `tally send status {}`, {advice}.", terms.id);
+                    let is_rejected = |cause: Notice| matches!(cause.reason.as_str(), "REVERTED" | "NO_TRANSFER");
+                    if tried == nonce || transfer.token.is_none() || !progress.notice.is_some_and(is_rejected) {
+                        return stays("SWEEP_FAILED", detail);
+                    }
+                    self.obstacles.push(Notice::new("SWEEP_FAILED", format!("{}: {detail}", terms.asset)));
+                    held.push(transfer.token);
+                }
+                Some(sweep) if sweep.progress.state == State::Paid => (),
+                _ if tried == nonce => (),
+                _ => break,
             }
         }
+
         let place = Place { path: path.clone(), from: Text(*address), nonce };
         let coin = view.balance(*address, None)?.unwrap_or_default().saturating_to();
         let was_funded = nonce > 0 || self.driver.outbox.find(&id("gas", path, nonce))?.is_some();
         let may_be_leftover = was_funded && coin <= self.scope.config.max_fee;
         let mut account = Account { place: place.clone(), coin, gas: if may_be_leftover { coin } else { 0 } };
         for (asset, threshold) in &self.scope.thresholds {
+            if held.contains(&asset.token) {
+                account.gas = self.scope.config.max_fee;
+                continue;
+            }
             // Such a token follows soon, and the gas that would be kept for it would stay for good.
             if asset.token.is_none() && self.obstacles.iter().any(|notice| notice.reason == NOT_FINAL) {
                 continue;
