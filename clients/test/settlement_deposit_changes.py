@@ -1,7 +1,11 @@
 """No customer's money is lost or repeated in silence when the configuration or the state file changes."""
 
 import shutil
+import sqlite3
 import sys
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
 from typing import Any
 
 import settlement
@@ -58,18 +62,53 @@ class Changes(settlement_deposits.DepositTest):
         self.assert_reviews("possible_repeat 5 ETH")
         self.assertEqual(self.findings(), ["uncertain_deposits"])
 
-    @settlement.long_run
-    def test_a_restored_state_file_warns_of_the_repeat(self) -> None:
+    def check_restore(self, restore: Callable[[str, Path], object], *lost: str) -> None:
         self.assert_outcomes()
         state = self.reconciler.file.parent / self.reconciler.config["state"]
-        copies = {file: shutil.copy(file, f"{file}.copy") for file in list(state.parent.glob(f"{state.name}*"))}
+        with closing(sqlite3.connect(state)) as db:
+            db.execute("VACUUM INTO ?", [f"{state}.copy"])
         self.pay_from_contract(self.alice, 5)
         self.assert_reviews("unexplained_increase 5 ETH")
 
-        for file, copy in copies.items():
-            shutil.move(copy, file)
+        for suffix in ("-wal", "-shm", *lost):
+            Path(f"{state}{suffix}").unlink(missing_ok=True)
+        restore(f"{state}.copy", state)
         self.cursor = "0"
         self.assert_reviews("possible_repeat 5 ETH")
+
+    def test_a_copy_that_overwrites_the_state_file_warns_of_the_repeat(self) -> None:
+        self.check_restore(shutil.copy)
+
+    @settlement.long_run
+    def test_a_copy_on_a_new_disk_warns_of_the_repeat(self) -> None:
+        self.check_restore(shutil.move, "-" + CHAIN.replace(":", "-"))
+
+    @settlement.long_run
+    def test_funds_that_return_after_a_wrong_reading_are_a_possible_repeat(self) -> None:
+        self.chain.transact(to=self.alice, value=hex(ETHER))
+        self.assert_outcomes("final 1 ETH")
+        proxy = self.use_proxy()
+        proxy.rewrite["eth_getBalance"] = lambda *_: "0x0"
+        self.assert_outcomes()
+        proxy.reset()
+        self.assert_reviews("possible_repeat 1 ETH")
+
+    @settlement.long_run
+    def test_an_opening_that_fails_holds_back_only_new_customers(self) -> None:
+        def fail(params: list[Any]) -> None:
+            if int(params[1], 16) < self.chain.head():
+                raise RpcError(-32603, "internal error")
+
+        self.settings["deposits"] = ["m/0/1"]
+        self.assert_outcomes()
+        proxy = self.use_proxy()
+        proxy.before["eth_getBalance"] = fail
+        self.settings["deposits"] = ["m/0/*"]
+        self.chain.transact(to=self.alice, value=hex(ETHER))
+        self.chain.transact(to=self.bob, value=hex(2 * ETHER))
+        self.assert_outcomes("final 1 ETH")
+        proxy.reset()
+        self.assert_outcomes("final 2 ETH")
 
     def test_a_rescan_that_cannot_finish_holds_back_only_earlier_deposits_of_new_customers(self) -> None:
         def prune(params: list[Any]) -> None:

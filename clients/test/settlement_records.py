@@ -108,7 +108,8 @@ class Records(unittest.TestCase):
         self.assertEqual(self.outcomes(), ["final 1 ETH"])
 
         self.proxy.rewrite[TRACE] = deepen
-        for message in (None, "execution timeout", "response too large", "historical state is not available"):
+        failures = ("execution timeout", "response too large", "tracing failed", "historical state is not available")
+        for message in (None, *failures):
             if message:
                 refuse(self.proxy, TRACE, message)
             self.pay_by_contract()

@@ -10,6 +10,7 @@ mod books;
 mod changes;
 mod coins;
 mod comparison;
+mod copies;
 mod customers;
 mod decimals;
 mod deposits;

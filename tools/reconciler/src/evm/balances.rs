@@ -4,7 +4,7 @@ use super::heads::{Source, TIP_BLOCKS, is_stale};
 use super::reader::{Access, Owner, Reader, read_owner};
 use super::readings::READINGS_DROPPED;
 use super::store::Store;
-use super::view::View;
+use super::view::{View, is_refused};
 use super::watch::{self, COIN, Unit};
 use crate::chain::AddressBalance;
 use crate::config::ChainConfig;
@@ -156,9 +156,16 @@ fn refresh(
     let is_current = heads.all(|head| head.number <= block.number + TIP_BLOCKS) && !is_stale(block, config);
 
     let unread: Vec<_> = owners.iter().filter(|owner| !snapshot.amounts.contains_key(&owner.address)).collect();
+    let mut refusal = Ok(());
     for part in unread.chunks(ADDRESSES_AT_ONCE) {
-        snapshot.amounts.extend(part.iter().map(|owner| owner.address).zip(reader.read(part)?));
+        match reader.read(part) {
+            // A token may refuse to state one address's balance, which must not hide the other parts.
+            Err(error) if is_refused(&error) => refusal = Err(error),
+            amounts => snapshot.amounts.extend(part.iter().map(|owner| owner.address).zip(amounts?)),
+        }
     }
+    refusal?;
+
     if is_current {
         reader.finish(block.number)?;
     }

@@ -35,6 +35,7 @@ pub(super) struct Book {
     /// False while the rescan for this book runs.
     pub(super) is_scanned: bool,
     pub(super) opening: Opening,
+    pub(super) failed_openings: u32,
     /// The block by which this state file had read every balance once. Another file may have reported earlier increases.
     pub(super) first_read: Option<u64>,
 }
@@ -65,6 +66,7 @@ impl Book {
             flows_after: start,
             is_scanned: false,
             opening: Opening::Due,
+            failed_openings: 0,
             first_read: None,
         }
     }

@@ -16,6 +16,7 @@ use crate::acceptances::Shortfall;
 use crate::model::FindingKind;
 use alloy_primitives::{B256, U256};
 use rusqlite::params;
+use std::ops::RangeInclusive;
 use tally_settlement::evm::{Comparison, percent};
 
 /// The most readings that are checked in one pass and transaction, during which other chains cannot write.
@@ -38,25 +39,26 @@ impl Store<'_> {
         let block = Int(block.max(self.final_block()?));
         let reopen = "UPDATE evm_readings SET is_checked = ?3
                       WHERE chain = ?1 AND is_checked IN (?4, ?5, ?6) AND block > ?2";
-        if self.run(reopen, params![block, Check::Due, Check::Done, Check::AddsUp, Check::Postponed])? > 0 {
-            for table in ["differences", "evm_surpluses", "evm_short_periods"] {
-                self.run(&format!("DELETE FROM {table} WHERE chain = ?1 AND block > ?2"), params![block])?;
-            }
+        self.run(reopen, params![block, Check::Due, Check::Done, Check::AddsUp, Check::Postponed])?;
+        for table in ["differences", "evm_surpluses", "evm_short_periods"] {
+            self.run(&format!("DELETE FROM {table} WHERE chain = ?1 AND block > ?2"), params![block])?;
         }
         Ok(())
     }
 
-    /// Whether less may have arrived in this block than it shows.
-    pub(super) fn is_short(self, account: Account, block: u64) -> anyhow::Result<bool> {
+    /// Whether less may have arrived in one of these blocks than it shows.
+    pub(super) fn is_short(self, account: Account, blocks: RangeInclusive<u64>) -> anyhow::Result<bool> {
         let query = "SELECT 1 FROM evm_short_periods
-                     WHERE chain = ?1 AND asset = ?2 AND address = ?3 AND block >= ?4 AND since < ?4 LIMIT 1";
-        let params = params![account.asset.as_slice(), account.address.as_slice(), Int(block)];
+                     WHERE chain = ?1 AND asset = ?2 AND address = ?3 AND block >= ?4 AND since < ?5 LIMIT 1";
+        let params =
+            params![account.asset.as_slice(), account.address.as_slice(), Int(*blocks.start()), Int(*blocks.end())];
         Ok(self.value::<bool>(query, params)?.is_some())
     }
 
     /// Drops the readings of a block that was replaced by the one with this hash.
     fn drop_replaced(self, block: u64, hash: B256) -> anyhow::Result<()> {
-        let delete = "DELETE FROM evm_readings WHERE chain = ?1 AND is_checked = ?2 AND block = ?3 AND hash != ?4";
+        let delete = "DELETE FROM evm_readings INDEXED BY evm_readings_by_block
+                      WHERE chain = ?1 AND is_checked = ?2 AND block = ?3 AND hash != ?4";
         if self.run(delete, params![Check::Due, Int(block), hash.0])? > 0 {
             self.set_mark(READINGS_DROPPED, 1)?;
             self.forget_first_reading(|book| book.first_read.is_none_or(|first| block <= first))?;
@@ -179,7 +181,7 @@ impl Scan<'_> {
             return Ok(());
         }
 
-        if period.first_flow.is_some() {
+        if book.has_customers() {
             let row = params![asset.as_slice(), address.as_slice(), Int(block), Int(since)];
             self.store.run("INSERT OR REPLACE INTO evm_short_periods VALUES (?1, ?2, ?3, ?4, ?5)", row)?;
         }

@@ -104,7 +104,7 @@ impl Scan<'_> {
             Cause::BeforeStart
         } else if self.is_own(arrival) {
             Cause::OwnTransfer
-        } else if is_new && self.store.is_short(account, block)? {
+        } else if is_new && self.store.is_short(account, block..=block)? {
             Cause::AmountMismatch
         } else {
             return deposits::finalize(self.store.db, &deposit);

@@ -103,11 +103,10 @@ pub(super) fn read(reader: &HeadReader, sources: &mut [Source], config: &ChainCo
         source.final_block = head.clone().and_then(|head| head.final_block).unwrap_or_default();
 
         let name = source.name();
-        let age = |head: Header| Duration::from_millis(now().0.saturating_sub(head.time.0));
         let detail = match head {
             Err(error) | Ok(Head { final_block: Err(error), .. }) => error.to_string(),
             Ok(Head { lag: Some(lag), .. }) => lag,
-            Ok(Head { latest, .. }) if age(latest) > config.max_head_age.unwrap_or(HEAD_AGE_MAX) => format!(
+            Ok(Head { latest, .. }) if is_stale(latest, config) => format!(
                 "endpoint `{name}` has a stale head: block {} is {} s old; check its node, or raise `max_head_age` if \
                  the chain makes blocks that rarely",
                 latest.number,
@@ -117,6 +116,14 @@ pub(super) fn read(reader: &HeadReader, sources: &mut [Source], config: &ChainCo
         };
         source.doubt(&config.id, doubts, detail);
     }
+}
+
+pub(super) fn is_stale(head: Header, config: &ChainConfig) -> bool {
+    age(head) > config.max_head_age.unwrap_or(HEAD_AGE_MAX)
+}
+
+fn age(block: Header) -> Duration {
+    Duration::from_millis(now().0.saturating_sub(block.time.0))
 }
 
 /// How many blocks each endpoint is behind the highest head. It is `None` for one that has failed in this pass.

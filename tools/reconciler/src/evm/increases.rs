@@ -60,11 +60,15 @@ impl Scan<'_> {
                          SELECT 1 FROM evm_arrivals
                          WHERE chain = ?1 AND asset = s.asset AND address = s.address AND block <= s.block)
                      ORDER BY block";
-        for surplus in self.store.rows(query, params![Int(final_block)], |row| json::<Surplus>(row, "body"))? {
-            if !self.is_held(surplus.account.asset) {
-                self.report_increase(&surplus)?;
-                self.store.change_account("DELETE FROM evm_surpluses", surplus.account, "=", surplus.block)?;
-            }
+        let mut due = self.store.rows(query, params![Int(final_block)], |row| json::<Surplus>(row, "body"))?;
+        due.retain(|surplus| !self.is_held(surplus.account.asset));
+        if !due.is_empty() {
+            self.store.count_report()?;
+        }
+
+        for surplus in due {
+            self.report_increase(&surplus)?;
+            self.store.change_account("DELETE FROM evm_surpluses", surplus.account, "=", surplus.block)?;
         }
         Ok(())
     }
@@ -76,7 +80,9 @@ impl Scan<'_> {
             state::record_finding(self.store.db, &unknown_opening(&increase, since))?;
         }
 
-        let is_new = origin == Origin::New && self.store.reviewed_up_to(account)? <= since;
+        // After a reading that was wrongly low, funds that have been credited seem to arrive again.
+        let was_short = self.store.is_short(account, 0..=block)?;
+        let is_new = origin == Origin::New && !was_short && self.store.reviewed_up_to(account)? <= since;
         let cause = if is_new { Cause::UnexplainedIncrease } else { Cause::PossibleRepeat };
         self.store.set_reviewed_up_to(account, block)?;
         deposits::review(self.store.db, &increase, cause)

@@ -13,13 +13,16 @@ use alloy_primitives::{Address, U256};
 use anyhow::ensure;
 use rusqlite::{Row, params};
 use std::collections::BTreeSet;
-use tally_chain_rpc::Quorum;
 use tally_chain_rpc::evm::ADDRESSES_AT_ONCE;
+use tally_chain_rpc::{Quorum, RpcError};
 use tally_domain::{DerivationPath, KeyName};
 use tally_settlement::evm::Header;
 
 /// A token may refuse to state one address's balance. Each pass then reads this many addresses alone, drawn at random.
 const ADDRESSES_ALONE: usize = 8;
+
+/// Some endpoints answer every call for old state as if they were down. An opening is given up after this many of those.
+const OPENING_ATTEMPTS: u32 = 10;
 
 pub(super) struct Owner {
     pub(super) address: Address,
@@ -74,14 +77,21 @@ impl<'a> Reader<'a> {
         };
 
         let books = self.access.store.books()?;
-        for book in books.of_asset(self.asset) {
-            if book.opening == Opening::Due && book.flows_after <= self.view.block.number {
-                self.open(book, &books, owners)?;
+        let mut readings: Vec<_> = addresses.into_iter().zip(amounts.iter().copied()).collect();
+        let mut outcome = Ok(amounts);
+        for book in books.of_asset(self.asset).filter(|book| book.opening == Opening::Due) {
+            let book_of = |owner: &Owner| books.of_path(self.asset, &owner.key, &owner.path)?.id;
+            let scanned = owners.iter().filter(|owner| !owner.is_late && book_of(owner) == book.id);
+            let addresses: Vec<_> = scanned.map(|owner| owner.address).collect();
+            // A book that cannot be opened holds back only its own addresses.
+            if let Err(error) = self.open(book, &addresses) {
+                readings.retain(|(address, _)| !addresses.contains(address));
+                outcome = Err(error.context(format!("at the starting block {}", book.flows_after)));
             }
         }
 
-        self.put(self.view.block, &addresses, &amounts)?;
-        Ok(amounts)
+        self.put(self.view.block, readings)?;
+        outcome
     }
 
     /// Notes that every address has been read, at the block `first` or later.
@@ -96,35 +106,41 @@ impl<'a> Reader<'a> {
                 let newest = store.value(query, params![self.asset.as_slice()])?.map_or(0, |Int(block)| block);
                 let first_read = Some(newest.max(self.view.block.number));
                 let opening = if book.opening == Opening::Due { Opening::Read } else { book.opening };
-                store.put_book(&Book { first_read, opening, ..book })?;
+                store.put_book(&Book { first_read, opening, failed_openings: 0, ..book })?;
             }
             Ok(())
         })
     }
 
-    fn open(&self, book: &Book, books: &Books, owners: &[&Owner]) -> anyhow::Result<()> {
-        let book_of = |owner: &Owner| books.of_path(self.asset, &owner.key, &owner.path)?.id;
-        let scanned = owners.iter().filter(|owner| !owner.is_late && book_of(owner) == book.id);
-        let addresses: Vec<_> = scanned.map(|owner| owner.address).collect();
-        if addresses.is_empty() {
+    fn open(&self, book: &Book, addresses: &[Address]) -> anyhow::Result<()> {
+        if addresses.is_empty() || book.flows_after > self.view.block.number {
             return Ok(());
         }
 
-        let start = book.flows_after;
-        let read = |view: View<'_>| self.put(view.block, &addresses, &view.balances(self.asset, &addresses)?);
-        match self.view.earlier(start).and_then(read) {
-            Err(error) if is_state_gone(&error) => self.with_books(|books| {
-                let opening = Opening::Missing { cause: format!("{error:#}") };
-                let due = books.0.into_iter().find(|current| current.id == book.id && current.opening == Opening::Due);
-                due.map_or(Ok(()), |due| self.access.store.put_book(&Book { opening, ..due }))
-            }),
-            result => result.map_err(|error| error.context(format!("at the starting block {start}"))),
-        }
+        let read = |view: View<'_>| {
+            let amounts = view.balances(self.asset, addresses)?;
+            self.put(view.block, addresses.iter().copied().zip(amounts))
+        };
+        let error = match self.view.earlier(book.flows_after).and_then(read) {
+            Err(error) if error.is::<RpcError>() => error,
+            result => return result,
+        };
+
+        // The endpoints have just served a recent block, so they are not down.
+        self.access.sources.iter().for_each(|source| source.endpoint.end_pause());
+        let failed_openings = book.failed_openings + 1;
+        let is_missing = is_state_gone(&error) || failed_openings >= OPENING_ATTEMPTS;
+        let opening = if is_missing { Opening::Missing { cause: format!("{error:#}") } } else { Opening::Due };
+        self.with_books(|books| {
+            let due = books.0.into_iter().find(|current| current.id == book.id && current.opening == Opening::Due);
+            due.map_or(Ok(()), |due| self.access.store.put_book(&Book { opening, failed_openings, ..due }))
+        })?;
+        if is_missing { Ok(()) } else { Err(error) }
     }
 
-    fn put(&self, block: Header, addresses: &[Address], amounts: &[U256]) -> anyhow::Result<()> {
+    fn put(&self, block: Header, amounts: impl IntoIterator<Item = (Address, U256)>) -> anyhow::Result<()> {
         self.with_books(|books| {
-            for (&address, &amount) in addresses.iter().zip(amounts) {
+            for (address, amount) in amounts {
                 let account = Account { asset: self.asset, address };
                 let reading = Reading { account, block: block.number, hash: block.hash, amount };
                 self.access.store.put_reading(reading, &books, &self.recent)?;

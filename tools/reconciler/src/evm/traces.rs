@@ -34,6 +34,14 @@ impl Store<'_> {
         Ok(())
     }
 
+    /// Whether an endpoint has traced transfers in a block that another cannot trace. Its records are then provisional.
+    pub(super) fn has_unshared_trace(self, source: &str, block: u64) -> anyhow::Result<bool> {
+        let query = "SELECT 1 FROM evm_traces own JOIN evm_traces other USING (chain, block, hash)
+                     WHERE chain = ?1 AND own.source = ?2 AND block = ?3
+                     AND json_array_length(own.body, '$.Ok') > 0 AND other.body ->> 'Err' IS NOT NULL LIMIT 1";
+        Ok(self.value::<bool>(query, params![source, Int(block)])?.is_some())
+    }
+
     pub(super) fn forget_finished_traces(self) -> anyhow::Result<()> {
         let finished = "DELETE FROM evm_traces WHERE chain = ?1 AND source > '' AND NOT EXISTS (
                         SELECT 1 FROM evm_lanes WHERE chain = ?1 AND block > agreed AND block <= last)";

@@ -1,6 +1,7 @@
-//! Continues the scan of a state file that an earlier release has written, or that was restored from a copy.
+//! Continues the scan of a state file that an earlier release has written.
 
 use super::books::{Book, Opening};
+use super::copies::IDENTITY;
 use super::flows::Account;
 use super::increases::{Origin, Surplus};
 use super::lanes::Lane;
@@ -10,19 +11,13 @@ use crate::config::{INDEX_MAX, PathRange};
 use crate::deposits::Deposit;
 use alloy_primitives::Address;
 use rusqlite::{Row, params};
-use std::os::unix::fs::MetadataExt as _;
-use std::time::UNIX_EPOCH;
 use tally_domain::KeyName;
 
 /// The mark with the last block that release 0.3.0 has made final. It has not recorded what blocks move.
 const FLOWS_AFTER: &str = "flows after";
 
-/// The mark that tells the state file from its copies. Files without books lack it.
-const IDENTITY: &str = "file identity";
-
 impl Store<'_> {
     pub(super) fn upgrade(self) -> anyhow::Result<()> {
-        let identity = self.file_identity()?;
         self.atomically(|| {
             if !self.db.prepare("SELECT 1 FROM pragma_table_info('evm_blocks') WHERE name = 'is_early'")?.exists([])? {
                 self.db.execute_batch("ALTER TABLE evm_blocks ADD COLUMN is_early INTEGER NOT NULL DEFAULT 1")?;
@@ -30,22 +25,11 @@ impl Store<'_> {
             if self.mark(FLOWS_AFTER)?.is_none() {
                 self.add_flows()?;
             }
-            match self.mark(IDENTITY)? {
-                None => self.convert_openings()?,
-                // The original may have reported increases after the copy was made.
-                Some(original) if original != identity => self.forget_first_reading(|_| true)?,
-                Some(_) => {}
+            if self.mark(IDENTITY)?.is_none() {
+                self.convert_openings()?;
             }
-            self.set_mark(IDENTITY, identity)
+            self.notice_restore()
         })
-    }
-
-    /// A new file may reuse a deleted one's inode, and not every file system has creation times.
-    fn file_identity(self) -> anyhow::Result<u64> {
-        let Some(path) = self.db.path().filter(|path| !path.is_empty()) else { return Ok(0) };
-        let metadata = std::fs::metadata(path)?;
-        let created = metadata.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-        Ok(metadata.ino() ^ created.unwrap_or_default().as_nanos() as u64)
     }
 
     /// For release 0.3.0: its unfinished blocks are read again, and requests that share a transaction are settled again.
@@ -78,8 +62,6 @@ impl Store<'_> {
             self.put_surplus(&Surplus { account, since, block, units: units.parse()?, origin: Origin::New })?;
         }
 
-        // That release has not recorded the periods in which a coin was short.
-        self.check_books_again_after(0)?;
         self.run("DELETE FROM evm_openings WHERE chain = ?1", &[])?;
         self.run("DELETE FROM evm_customers WHERE chain = ?1", &[]).map(drop)
     }

@@ -55,7 +55,8 @@ impl Scan<'_> {
 
         let mut has_forgotten = false;
         for source in stopped {
-            if self.store.early_blocks(lane, source.name(), number..=number)?.is_some() {
+            let is_early = self.store.early_blocks(lane, source.name(), number..=number)?.is_some();
+            if is_early || self.store.has_unshared_trace(source.name(), number)? {
                 has_forgotten |= self.store.atomically(|| self.store.delete_after(lane, source.name(), number - 1))?;
             }
         }
