@@ -99,7 +99,7 @@ pub(crate) fn seen(db: &Connection, deposit: &Deposit) -> anyhow::Result<()> {
     store(db, deposit, false)
 }
 
-/// Tells ledgers to credit a deposit. All endpoints must agree on it, and that its block is final.
+/// Tells ledgers to credit a deposit. The endpoints must agree on it, and that its block is final.
 pub(crate) fn finalize(db: &Connection, deposit: &Deposit) -> anyhow::Result<()> {
     if matches!(standing(db, deposit)?, Some(Standing::Final(old)) if old.block_hash != deposit.block_hash) {
         remove(db, deposit)?;

@@ -24,8 +24,8 @@ impl Store<'_> {
         let identity = metadata.ino() ^ created.unwrap_or_default().as_nanos() as u64;
         let reports = fs::read_to_string(self.counter_path()?).ok().and_then(|text| text.parse().ok()).unwrap_or(0);
 
-        let differs = |mark: &str, value: u64| anyhow::Ok(self.mark(mark)?.is_some_and(|stored| stored != value));
-        if differs(IDENTITY, identity)? || differs(REPORTS, reports)? {
+        let is_new_file = self.mark(IDENTITY)?.is_some_and(|original| original != identity);
+        if is_new_file || self.mark(REPORTS)?.unwrap_or_default() != reports {
             self.forget_first_reading(|_| true)?;
         }
         self.set_mark(IDENTITY, identity)?;
