@@ -191,7 +191,7 @@ impl Planner<'_, '_> {
         Ok(())
     }
 
-    fn fund(&mut self, view: &View, Account { place, coin }: &Account, units: u128) -> anyhow::Result<()> {
+    fn fund(&mut self, view: &View, Account { place, coin, .. }: &Account, units: u128) -> anyhow::Result<()> {
         let id = id("gas", &place.path, place.nonce);
         let earlier = self.driver.outbox.find(&id)?;
         if let Some(earlier) = earlier.as_ref().filter(|gas| gas.progress.state != State::Refused) {
