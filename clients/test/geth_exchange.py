@@ -141,7 +141,8 @@ class Exchange(unittest.TestCase):
             self.sender.add("underpriced", amount="300")
             with self.sender.start() as sender:
                 self.sender.wait_for(sender, "underpriced", state="paid")
-        self.assertEqual(sorted(tips)[1], lowest_tip, tips)
+        # The sender adds up to 65,535 wei, so that equal payments have different hashes.
+        self.assertIn(sorted(tips)[1] - lowest_tip, range(2**16), tips)
 
         self.sender.configure(rpc=direct)
         self.chain.rpc("miner_setGasPrice", "0x1")
