@@ -38,7 +38,7 @@ class Metrics(SendTest):
         self.chain = self.enterContext(Anvil())
 
     def test_the_sender_and_the_agent_show_what_waits(self) -> None:
-        sweep = {"thresholds": {"USDC": "1"}, "max_gas_price": "0.000001", "every": "200ms"}
+        sweep = {"thresholds": {"USDC": "1"}, "max_gas_price": "0.000001", "every": "1h"}
         self.use_key("metered", monitor_listen=ANY_PORT, max_fee="0.000000001", sweep=sweep)
         self.chain.transact(**transfer(self.key.address("m/0/1"), TOKEN))
         self.sender.add(new_id())
@@ -58,6 +58,8 @@ class Metrics(SendTest):
         settings = f'monitor_listen = "{ANY_PORT}"\n[send]\nconfig = "{self.sender.file}"\n'
         with Agent(shared.programs, shared.profile, shared.folder, settings) as agent:
             wait_for(agent.monitor, expected)
+            self.chain.rpc("anvil_setBalance", self.address, hex(ETHER))
+            wait_for(agent.monitor, {"tally_send_gas_tank_coins{}": 1})
 
     def test_a_webhook_that_asks_for_a_pause_gets_one_post_and_shows_as_a_backlog(self) -> None:
         reconciler = Reconciler(self.chain, key("metered"), interval="100ms", monitor_listen=ANY_PORT)

@@ -27,6 +27,13 @@ class Fees(SendTest):
         self.assert_ends(pay(new_id()), 0, "paid")
         self.assertEqual(len(refused), 1)
 
+        # An approved payment has no second version.
+        self.sender.configure(min_tip="25")
+        self.use_approval_paths("m/9/0")
+        order = pay(new_id(), "0.001", APPROVAL_PAYEE, "ETH")
+        cluster.shared().approve(self.assert_ends(order, 4, "awaiting_approval")["request_id"])
+        self.assert_ends(order, 0, "paid")
+
     def test_an_approved_payment_has_gas_for_a_new_balance(self) -> None:
         self.proxy().rewrite["eth_estimateGas"] = lambda params, gas: (
             gas if APPROVAL_PAYEE[2:].lower() in str(params).lower() else hex(204_600)

@@ -5,7 +5,7 @@ import threading
 from typing import Any
 
 import settlement
-from rpc_proxy import RpcError, RpcProxy
+from rpc_proxy import Disconnect, RpcError, RpcProxy
 from settlement_send import SendTest, new_id, pay
 from settlement_send_safety import wait_for_passes
 
@@ -61,6 +61,28 @@ class Quorum(SendTest):
         self.odd.before["eth_getBlockByNumber"] = lambda _: released.wait()
         self.assert_ends(pay(self.payment), 0, "paid")
         self.assertEqual(set(self.odd.calls), {"eth_chainId", "eth_getBlockByNumber"})
+
+    @settlement.long_run
+    def test_reads_fall_back_if_the_highest_endpoint_serves_only_heads(self) -> None:
+        def fail(_: list[Any]) -> None:
+            raise fault
+
+        # Among equal heads, the first counts as the highest. With a price, it is chosen for the pass.
+        calls = ("call", "estimateGas", "getBalance", "getCode", "getTransactionCount", "getTransactionReceipt")
+        self.first.before |= {f"eth_{call}": fail for call in (*calls, "sendRawTransaction", "getTransactionByHash")}
+        fault: Exception = Disconnect()
+        self.assert_ends(pay(new_id()), 0, "paid")
+        fault = RpcError(-32601, "the method is not available")
+        self.assert_ends(pay(new_id()), 0, "paid")
+        self.assertIn("eth_estimateGas", self.first.calls)
+        self.assert_received(2)
+
+        self.sender.configure(confirmations=3)
+        self.sender.crash(pay(self.payment), "broadcast.after")
+        with self.sender.start() as program:
+            program.wait_for("the block", lambda: self.chain.nonce(self.address) == 3)
+            wait_for_passes(program, self.first)
+        self.assertEqual(self.sender.payments()[self.payment]["state"], "mined")
 
 
 class MissingAnswers(SendTest):

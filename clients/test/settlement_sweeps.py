@@ -149,6 +149,24 @@ class Sweeps(SendTest):
             program.wait_for("the sweep", lambda: self.chain.balance(self.address, QUIRKY) == 199 * TOKEN)
         self.assertEqual(self.chain.nonce(self.address), 0)
 
+    @settlement.long_run
+    def test_a_sweep_that_has_reverted_holds_only_its_token(self) -> None:
+        address = self.deposit(106)
+        self.chain.transact(to=address, value=hex(ETHER))
+        self.sender.crash("sweep", "signed.after")
+        code = self.chain.rpc("eth_getCode", USDC, "latest")
+        self.chain.rpc("anvil_setCode", USDC, "0x60006000fd")  # Reverts every call.
+        self.sender.tally("run --until-idle")
+        self.assertEqual(self.sender.payments()["sweep:m.0.106:0"]["reason"], "REVERTED")
+        self.chain.rpc("anvil_setCode", USDC, code)
+
+        self.deposit(106, token=QUIRKY)
+        report = self.sender.tally("sweep", 1)
+        self.assertEqual(states(report), {"sweep:m.0.106:1": "paid", "sweep:m.0.106:2": "paid"})
+        self.assertEqual(reasons(report, "failed"), {"m/0/106": "SWEEP_FAILED"})
+        self.assertEqual([self.chain.balance(address, token) for token in (USDC, QUIRKY)], [100 * TOKEN, 0])
+        self.assertEqual(self.chain.balance(address) // (ETHER // 100), 1)
+
     def test_the_agent_takes_up_a_step_that_high_fees_have_stopped(self) -> None:
         address = self.deposit(18)
         self.sender.crash("sweep", "sweep.after")

@@ -43,6 +43,7 @@ const BALANCE_OF: [u8; 4] = [0x70, 0xa0, 0x82, 0x31];
 pub(crate) struct Chain {
     id: u64,
     quorum: Quorum,
+    min_tip: u128,
     endpoints: Vec<Arc<Endpoint>>,
     reader: HeadReader,
     /// The last reading, in the order of the endpoints.
@@ -86,7 +87,15 @@ impl Chain {
         let endpoints: Vec<_> = endpoints.into_iter().map(Arc::new).collect();
         let reader = HeadReader::new(endpoints.clone(), config.chain_id, config.confirmations);
         let outages = Outages::default();
-        Ok(Self { id: config.chain_id, quorum: config.quorum, endpoints, reader, heads: Mutex::default(), outages })
+        Ok(Self {
+            id: config.chain_id,
+            quorum: config.quorum,
+            min_tip: config.min_tip,
+            endpoints,
+            reader,
+            heads: Mutex::default(),
+            outages,
+        })
     }
 
     /// An endpoint with a recent outage counts as silent, as long as the others are a quorum.
@@ -129,7 +138,7 @@ impl Chain {
         for Witness { endpoint, head, final_block } in candidates {
             // An endpoint's finality can stall while its head moves on.
             let final_block = witnesses.final_block().unwrap_or(0).max(final_block).min(head.latest.number);
-            match market(endpoint, &head).inspect_err(|error| self.outages.note(error)) {
+            match market(endpoint, &head, self.min_tip).inspect_err(|error| self.outages.note(error)) {
                 Ok(market) => return Ok(View { endpoint, witnesses, final_block, market }),
                 Err(error) => failure = error.into(),
             }
@@ -212,14 +221,14 @@ pub(crate) fn submit(endpoint: &Endpoint, raw: &Bytes) -> Result<(), RpcError> {
     }
 }
 
-fn market(endpoint: &Endpoint, head: &Head) -> Result<Market, RpcError> {
+fn market(endpoint: &Endpoint, head: &Head, min_tip: u128) -> Result<Market, RpcError> {
     let price = |method| endpoint.call::<Hex<u128>>(method, json!([])).map(|Hex(price)| price);
-    let Some(base) = head.base_fee else { return Ok(Market::Legacy { price: price("eth_gasPrice")? }) };
+    let Some(base) = head.base_fee else { return Ok(Market::Legacy { price: price("eth_gasPrice")?.max(min_tip) }) };
     let tip = match price("eth_maxPriorityFeePerGas") {
         Err(error) if !error.is_unavailable() => price("eth_gasPrice")?.saturating_sub(base),
         tip => tip?,
     };
-    Ok(Market::Eip1559 { base, tip })
+    Ok(Market::Eip1559 { base, tip: tip.max(min_tip) })
 }
 
 fn count(endpoint: &Endpoint, from: Address, tag: &str) -> Result<u64, RpcError> {
@@ -325,6 +334,11 @@ impl View<'_> {
 
     /// The block that has one of the slot's signed versions now.
     pub(crate) fn inclusion(&self, slot: &Slot) -> Result<Option<Inclusion>, RpcError> {
-        Ok(self.read(|endpoint| finality::own_receipt(endpoint, slot))?.map(|receipt| receipt.inclusion()))
+        let ask = |endpoint: &Endpoint| {
+            finality::own_receipt(endpoint, slot).inspect_err(|error| self.witnesses.outages.note(error))
+        };
+        // An endpoint that refuses the call, or builds its index, gives neither a receipt nor an error.
+        let elsewhere = || self.readers().into_iter().skip(1).find_map(|reader| ask(reader).ok().flatten());
+        Ok(self.read(ask)?.or_else(elsewhere).map(|receipt| receipt.inclusion()))
     }
 }

@@ -41,6 +41,7 @@ struct File {
     rpc: Vec<EndpointConfig>,
     quorum: Option<usize>,
     max_fee: toml::Value,
+    min_tip: Option<toml::Value>,
     path: Option<String>,
     #[serde(default)]
     approval_paths: Vec<String>,
@@ -76,11 +77,9 @@ pub(crate) struct Sweep {
 
 impl SweepTable {
     fn read(self, main_path: Option<&str>) -> anyhow::Result<Sweep> {
-        let price =
-            self.max_gas_price.as_str().context("write `max_gas_price` in gwei and in quotes, such as \"30\"")?;
         Ok(Sweep {
             thresholds: self.thresholds,
-            max_gas_price: parse_amount(price, GWEI_DECIMALS).map_err(|cause| anyhow!("`max_gas_price` {cause}"))?,
+            max_gas_price: gwei("max_gas_price", &self.max_gas_price)?,
             to: path("to", self.to.as_deref().or(main_path).unwrap_or("m"))?,
             every: duration("every", self.every.as_deref().unwrap_or("10m"))?,
         })
@@ -96,6 +95,8 @@ pub(crate) struct Config {
     pub(crate) quorum: Quorum,
     /// The most that one transaction may cost, in wei.
     pub(crate) max_fee: u128,
+    /// In wei. Some endpoints suggest less than they accept, and approved payments and sweeps cannot raise much later.
+    pub(crate) min_tip: u128,
     /// Paths are in their canonical spelling, so that they can be compared as text.
     pub(crate) path: String,
     pub(crate) approval_paths: Vec<String>,
@@ -146,6 +147,7 @@ impl Config {
             quorum: Quorum::new(file.quorum, file.rpc.len())?,
             rpc: file.rpc,
             max_fee: parse_amount(max_fee, NATIVE_DECIMALS).map_err(|cause| anyhow!("`max_fee` {cause}"))?,
+            min_tip: file.min_tip.map_or(Ok(0), |tip| gwei("min_tip", &tip))?,
             path: path("path", file.path.as_deref().unwrap_or("m"))?,
             approval_paths: file.approval_paths.iter().map(|p| path("approval_paths", p)).collect::<Result<_, _>>()?,
             approval_time: duration("approval_time", file.approval_time.as_deref().unwrap_or("1d"))?,
@@ -204,4 +206,10 @@ fn duration(setting: &str, text: &str) -> anyhow::Result<Duration> {
     let ms = text.strip_suffix("ms").map_or_else(|| parse_duration_ms(text), |digits| digits.parse().ok());
     let duration = ms.map(Duration::from_millis).filter(|duration| !duration.is_zero() && *duration <= DURATION_MAX);
     duration.with_context(|| format!("`{setting}` must be a duration from 1ms to 7d, such as \"500ms\" or \"5m\""))
+}
+
+/// Reads a price, and returns it in wei.
+fn gwei(setting: &str, value: &toml::Value) -> anyhow::Result<u128> {
+    let price = value.as_str().with_context(|| format!("write `{setting}` in gwei and in quotes, such as \"30\""))?;
+    parse_amount(price, GWEI_DECIMALS).map_err(|cause| anyhow!("`{setting}` {cause}"))
 }

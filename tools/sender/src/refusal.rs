@@ -70,7 +70,9 @@ impl Refusal {
     pub(crate) fn of(errors: &[RpcError]) -> Self {
         let cause = errors.iter().map(cause).min().unwrap_or(Cause::Other);
         let advice = match cause {
-            Cause::BelowFloor(_) | Cause::LowFee => "If this lasts, check `max_fee` and the endpoints' lowest price.",
+            Cause::BelowFloor(_) | Cause::LowFee => {
+                "If this lasts, check `max_fee`, and set `min_tip` to the endpoints' lowest price."
+            }
             Cause::LowGas => {
                 "If this lasts, cancel the payment: a higher gas limit needs `max_fee` and the policy to allow it."
             }

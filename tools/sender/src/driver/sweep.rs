@@ -8,7 +8,7 @@ mod report;
 mod scope;
 
 use super::admit::NEW_ID_ADVICE;
-use super::{Driver, UNMINED_MAX, waiting_notice};
+use super::{Driver, UNMINED_MAX, is_due, waiting_notice};
 use crate::assets::active_bundle;
 use crate::chain::Sightings;
 use crate::outbox::Outbox;
@@ -94,11 +94,18 @@ pub(super) fn forever(settings: &Live<Settings>, stop: &watch::Receiver<()>, log
             let digest = runtime.block_on(active_bundle(&sweeper.driver.cluster.client))?;
             let kept = cached.take().filter(|scope| scope.digest == digest && Arc::ptr_eq(&scope.config, &config));
             let scope = cached.insert(kept.map_or_else(|| Scope::load(&sweeper.driver), Ok)?);
-            if let Some(wei) = sweeper.gas_tank() {
-                settings.get().observed.record_gas_tank(wei);
-            }
             sweeper.scan(scope)?;
+
+            let mut read_tank_at = None;
             while sweeper.pause() && is_current() {
+                // One long round can empty the tank.
+                if is_due(read_tank_at) {
+                    read_tank_at = Some(Instant::now() + config.slow_interval());
+                    if let Some(wei) = sweeper.gas_tank() {
+                        settings.get().observed.record_gas_tank(wei);
+                    }
+                }
+
                 let load = sweeper.advance(scope)?;
                 sweeper.report.steps.clear();
                 sweeper.report.warnings().into_iter().for_each(|(subject, line)| warn(subject, line));
