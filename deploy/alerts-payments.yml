@@ -25,7 +25,7 @@ groups:
           summary: "A problem holds up the payments of {{ $labels.instance }}"
           description: "The log names it, as does `sender_problem` in `tally send status`. If neither does, check the outbox's disk."
       - alert: TallyPaymentWaits
-        expr: max without (state, reason) (tally_send_oldest_payment_seconds{kind=~"payment|funding",state!="awaiting_approval",reason!="VELOCITY_LIMIT"}) > 900
+        expr: max without (state, reason) (tally_send_oldest_payment_seconds{kind=~"payment|funding",state!="awaiting_approval",reason!~"VELOCITY_LIMIT|APPROVAL_PATHS_BUSY|AWAITING_FUNDS"}) > 900
         for: 30m
         labels: { severity: page }
         annotations:
@@ -79,14 +79,14 @@ groups:
           summary: "{{ $labels.instance }} has findings"
           description: "Funds may have moved without the cluster. Read the report, and follow docs/operate/reconciliation.md."
       - alert: TallyReconcilerInDoubt
-        expr: tally_reconcile_verdict{verdict="unknown"} == 1
+        expr: tally_reconcile_verdict{verdict="unknown"} == 1 unless on (instance) (tally_reconcile_doubts == 0 and on (instance) tally_reconcile_deposits_waiting{reason="increase"})
         for: 30m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} cannot reconcile"
           description: "A deposit or a theft may be seen late. The report lists the doubts and the unknown requests."
       - alert: TallyDepositsWait
-        expr: sum without (reason) (tally_reconcile_deposits_waiting{reason!="rescan"}) > 0
+        expr: sum without (reason) (tally_reconcile_deposits_waiting{reason!~"rescan|increase"}) > 0
         for: 30m
         labels: { severity: page }
         annotations:

@@ -22,6 +22,7 @@ class Changes(settlement_deposits.DepositTest):
     def assert_reviews(self, *expected: str) -> None:
         """An increase is read at the head, and reported when that block is final."""
         self.assert_outcomes()
+        self.assertNotEqual(self.report["verdict"], "reconciled")
         self.assert_outcomes(*expected)
 
     def findings(self) -> list[str]:
@@ -30,7 +31,7 @@ class Changes(settlement_deposits.DepositTest):
     def test_an_increase_is_reported_once_across_new_paths_and_starting_blocks(self) -> None:
         self.settings["deposits"] = ["m/0/1"]
         self.assert_outcomes()
-        start = self.report["chains"][0]["final_block"]
+        start = self.chain.head()
         self.pay_from_contract(self.alice, 5)
         self.pay_from_contract(self.bob, 2)
         self.assertEqual(self.news(), [])

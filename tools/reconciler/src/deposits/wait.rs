@@ -14,6 +14,8 @@ pub(crate) enum Wait {
     Balance,
     /// Its address or asset is new, and the earlier blocks are still being scanned.
     Rescan,
+    /// Only a balance shows it, and that balance's block is not final.
+    Increase,
 }
 
 impl Wait {
@@ -26,6 +28,7 @@ impl Wait {
             Self::Decimals => "decimals",
             Self::Balance => "balance",
             Self::Rescan => "rescan",
+            Self::Increase => "increase",
         }
     }
 
@@ -35,6 +38,7 @@ impl Wait {
             Self::Logs => "a key's audit logs are incomplete; if this lasts, run `tally node status`",
             Self::Endpoints => "too few endpoints confirm the block, or one contradicts it; if this lasts, check `rpc`",
             Self::Decimals => "the token has not confirmed its decimals; compare assets.toml with its `decimals()`",
+            Self::Increase => "a balance rose without a transaction; its review follows when that block is final",
             Self::Balance => "no later balance confirms them yet; if this lasts, check the endpoints and the token",
             Self::Rescan => "earlier blocks are scanned for a new address, asset or endpoint; see the other doubts",
         }

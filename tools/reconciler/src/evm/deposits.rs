@@ -42,8 +42,9 @@ impl Scan<'_> {
 
         let final_block = self.store.final_block()?;
         let waiting = if self.is_undisputed(final_block)? {
-            let waiting = self.report_arrivals(final_block)?;
+            let mut waiting = self.report_arrivals(final_block)?;
             self.store.atomically(|| self.report_increases(final_block))?;
+            waiting.extend(self.store.unreported_increases()?.map(|count| (Wait::Increase, count)));
             waiting
         } else {
             self.hold_all(Wait::Endpoints)?
@@ -56,10 +57,9 @@ impl Scan<'_> {
     }
 
     fn hold_all(&self, wait: Wait) -> anyhow::Result<BTreeMap<Wait, u64>> {
-        let query = "SELECT nullif(count(*) + (SELECT count(*) FROM evm_surpluses WHERE chain = ?1 AND block <= ?2), 0)
-                     FROM evm_arrivals WHERE chain = ?1";
-        let count = self.store.value(query, params![Int(self.store.final_block()?)])?;
-        Ok(count.map(|Int(count)| (wait, count)).into_iter().collect())
+        let arrivals = self.store.value("SELECT count(*) FROM evm_arrivals WHERE chain = ?1", &[])?;
+        let count = arrivals.map_or(0, |Int(count)| count) + self.store.unreported_increases()?.unwrap_or_default();
+        Ok((count > 0).then_some((wait, count)).into_iter().collect())
     }
 
     /// What any endpoint shows for customers in a range of blocks that are not final.

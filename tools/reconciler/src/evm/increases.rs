@@ -43,6 +43,12 @@ impl Store<'_> {
         self.run("INSERT OR REPLACE INTO evm_surpluses VALUES (?1, ?2, ?3, ?4, ?5)", row).map(drop)
     }
 
+    /// How many increases without an event may have arrived in a final block, unless there are none.
+    pub(super) fn unreported_increases(self) -> anyhow::Result<Option<u64>> {
+        let query = "SELECT nullif(count(*), 0) FROM evm_surpluses WHERE chain = ?1 AND body ->> 'since' < ?2";
+        Ok(self.value(query, params![Int(self.final_block()?)])?.map(|Int(count)| count))
+    }
+
     /// Funds that have arrived up to this block may have been reported without their transaction.
     pub(super) fn reviewed_up_to(self, account: Account) -> anyhow::Result<u64> {
         Ok(self.mark(&increase_mark(account))?.unwrap_or_default())

@@ -9,6 +9,7 @@ use tally_cli_support::clock::now;
 use tally_monitor::{Gauges, Metric};
 
 const VERDICT: Metric = Metric("tally_reconcile_verdict", "1 for the current verdict");
+const DOUBTS: Metric = Metric("tally_reconcile_doubts", "Doubts that deserve an alert");
 const LAST_PASS: Metric = Metric("tally_reconcile_last_pass_timestamp_seconds", "When these metrics were made");
 const WAITING: Metric = Metric("tally_reconcile_deposits_waiting", "Deposits in final blocks that are held back");
 const SEEN: Metric = Metric("tally_reconcile_deposits_seen", "Deposits that are seen and not final");
@@ -23,6 +24,7 @@ impl Report {
         };
         let mut gauges = deliveries.backlogs.clone();
         gauges.set(VERDICT, &[("verdict", verdict)], 1.0);
+        gauges.set(DOUBTS, &[], self.alerting_doubts().len() as f64);
         gauges.set(LAST_PASS, &[], (now().0 / 1_000) as f64);
 
         for ChainStatus { id, coverage, .. } in &self.chains {
