@@ -53,6 +53,15 @@ class Changes(settlement_deposits.DepositTest):
         self.assert_outcomes("possible_repeat 2 USDC", "final 4 USDC")
         self.assertEqual(self.findings(), ["uncertain_deposits"])
 
+    @settlement.long_run
+    def test_a_starting_block_that_moves_back_removes_no_credit(self) -> None:
+        self.chain.transact(**transfer(self.bob, TOKEN))
+        self.assert_outcomes("final 1 USDC")
+        self.settings["deposits"] = ["m/0/1"]
+        for start in ({CHAIN: self.chain.head() + 1000}, self.settings["starting_block"]):
+            self.settings["starting_block"] = start
+            self.assert_outcomes()
+
     def test_without_old_state_an_older_balance_is_a_review_and_a_finding(self) -> None:
         def prune(params: list[Any]) -> None:
             if int(params[1], 16) < self.chain.head():

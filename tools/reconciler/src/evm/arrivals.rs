@@ -66,7 +66,7 @@ impl Scan<'_> {
             self.store.run("DELETE FROM evm_arrivals WHERE chain = ?1 AND rowid = ?2", params![id]).map(drop)
         };
         for part in ready.chunks(ARRIVALS_AT_ONCE) {
-            self.store.atomically(|| part.iter().try_for_each(report))?;
+            self.store.atomically(|| self.store.count_report().and_then(|()| part.iter().try_for_each(report)))?;
         }
         Ok(waiting)
     }

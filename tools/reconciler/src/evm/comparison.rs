@@ -104,7 +104,7 @@ impl Scan<'_> {
         Ok(u64::from(due.len() as u64 == READINGS_AT_ONCE))
     }
 
-    fn scanned_hash(&self, block: u64) -> anyhow::Result<B256> {
+    pub(super) fn scanned_hash(&self, block: u64) -> anyhow::Result<B256> {
         let query = "SELECT hash FROM evm_blocks INDEXED BY evm_blocks_by_number
                      WHERE chain = ?1 AND lane = ?2 AND number = ?3 AND (source = '' OR number > ?4) LIMIT 1";
         match self.store.value(query, params![Lane::Tip, Int(block), Int(self.store.final_block()?)])? {

@@ -1,7 +1,8 @@
-//! Notices a state file that was restored from a copy. The original may have reported increases that the copy lacks.
+//! Notices a state file that was restored from a copy. The original may have reported funds that the copy would
+//! find again as an increase.
 //!
 //! A copy is either a new file, or has overwritten the original. For the second case, a small file beside it also
-//! counts the reports of increases. A snapshot of the whole disk defeats both signs.
+//! counts the reports. A snapshot of the whole disk defeats both signs.
 
 use super::store::Store;
 use anyhow::Context as _;
@@ -14,7 +15,7 @@ use std::time::UNIX_EPOCH;
 pub(super) const IDENTITY: &str = "file identity";
 
 /// The mark that the file beside the state file repeats.
-const REPORTS: &str = "reports of increases";
+const REPORTS: &str = "reports of funds";
 
 impl Store<'_> {
     pub(super) fn notice_restore(self) -> anyhow::Result<()> {
@@ -32,7 +33,7 @@ impl Store<'_> {
         self.set_mark(REPORTS, reports)
     }
 
-    /// Call this in each transaction that reports increases. If that fails later, the file only looks restored.
+    /// Call this in each transaction that reports funds. If that fails later, the file only looks restored.
     pub(super) fn count_report(self) -> anyhow::Result<()> {
         let reports = self.mark(REPORTS)?.unwrap_or_default() + 1;
         let path = self.counter_path()?;

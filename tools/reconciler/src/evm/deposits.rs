@@ -8,6 +8,7 @@ use super::flows::{Account, Arrival};
 use super::lanes::{Lane, read_block};
 use super::records::Records;
 use super::store::{Int, json};
+use super::watch::COIN;
 use crate::deposits::{self, Cause, Deposit, Wait};
 use crate::logs;
 use alloy_primitives::B256;
@@ -23,8 +24,17 @@ impl Scan<'_> {
         let Some(last) = reported.iter().map(|one| one.block).max() else { return Ok(()) };
         let identity = |one: &Deposit| (one.id(), one.block_hash.clone(), one.units.clone());
         let shown: HashSet<_> = self.shown(agreed, last)?.iter().map(|(_, deposit)| identity(deposit)).collect();
-        let mut gone = reported.iter().filter(|one| one.block <= common && !shown.contains(&identity(one)));
-        self.store.atomically(|| gone.try_for_each(|one| deposits::remove(self.store.db, one)))
+
+        self.store.atomically(|| {
+            for one in reported.iter().filter(|one| one.block <= common && !shown.contains(&identity(one))) {
+                // New settings can hide a credited deposit from a second scan. Only another block removes it.
+                let is_replaced = self.scanned_hash(one.block)?.to_string() != one.block_hash;
+                if is_replaced || !deposits::is_decided(self.store.db, one)? {
+                    deposits::remove(self.store.db, one)?;
+                }
+            }
+            Ok(())
+        })
     }
 
     /// Returns how many deposits in final blocks are held back, and why.
@@ -88,7 +98,7 @@ impl Scan<'_> {
     }
 
     pub(super) fn judge_arrival(&self, arrival: &Arrival, block: u64, hash: B256, books: &Books) -> anyhow::Result<()> {
-        let Some(deposit) = self.deposit(arrival, block, hash)? else { return Ok(()) };
+        let Some(deposit) = self.deposit(arrival, block, hash)? else { return self.remove_unwatched(arrival) };
         if self.is_funding(arrival, block)? {
             return Ok(());
         }
@@ -110,6 +120,16 @@ impl Scan<'_> {
             return deposits::finalize(self.store.db, &deposit);
         };
         deposits::review(self.store.db, &deposit, cause)
+    }
+
+    /// The arrival's asset or path was removed while it waited. If that returns, a rescan finds it again.
+    fn remove_unwatched(&self, arrival: &Arrival) -> anyhow::Result<()> {
+        let Account { asset, address } = arrival.account;
+        let mut seen = deposits::pending(self.store.db, self.store.chain)?;
+        seen.retain(|one| {
+            one.address == address.to_string() && one.contract == (asset != COIN).then(|| asset.to_string())
+        });
+        seen.iter().try_for_each(|one| deposits::remove(self.store.db, one))
     }
 
     /// Whether funds that a rescan has found may have been reported before: as an unexplained increase, or as a token

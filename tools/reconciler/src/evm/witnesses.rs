@@ -57,7 +57,10 @@ impl Scan<'_> {
         for source in stopped {
             let is_early = self.store.early_blocks(lane, source.name(), number..=number)?.is_some();
             if is_early || self.store.has_unshared_trace(source.name(), number)? {
-                has_forgotten |= self.store.atomically(|| self.store.delete_after(lane, source.name(), number - 1))?;
+                has_forgotten |= self.store.atomically(|| {
+                    self.store.check_books_again_after(number - 1)?;
+                    self.store.delete_after(lane, source.name(), number - 1)
+                })?;
             }
         }
         Ok(has_forgotten)
