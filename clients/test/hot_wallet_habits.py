@@ -16,12 +16,12 @@ from tempfile import TemporaryDirectory
 
 import cluster
 import settlement
-from hot_wallet_habits_generator import CUSTOMERS, generate
+from hot_wallet_habits_generator import BUGS, CUSTOMERS, ENDPOINTS, generate
 from hot_wallet_habits_ledger import Breach, Violation
 from hot_wallet_habits_runner import Runner
 from settlement import Key
 
-DEFAULT_SEEDS = (0,)
+DEFAULT_SEEDS = (7,)
 # Each new state file reads the cluster's whole logs, so a cluster serves only this many histories.
 KEYS = [f"wallet-{number}" for number in range(8)]
 WALLET = '[[key]]\nname = "{}"\ntreasury = ["m"]\ndeposits = ["m/0/*"]\nmax_index = {}\n'
@@ -41,7 +41,6 @@ KNOWN_FAULTS = {
     (Breach.UNNAMED_PATHS, None): "declared paths give no event, and nothing says so",
 }
 KNOWN_FAULTS_MIN = 5
-RELEASE_SEEDS = range(30)
 
 
 def seeds() -> Iterator[int]:
@@ -55,6 +54,18 @@ def seeds() -> Iterator[int]:
     for seed in itertools.count(secrets.randbits(32) if first is None else int(first)):
         yield seed
         if time.monotonic() >= until:
+            return
+
+
+def release_seeds() -> Iterator[int]:
+    """A history ends at its first violation, so each habit gets the first seed that begins with it."""
+    missing = {"none", "stalled", *BUGS}
+    for seed in itertools.count():
+        _, habit, endpoints = next(step for step in generate(seed)[1] if step[0] == "impair")
+        if habit in missing and (habit not in BUGS or len(endpoints) == ENDPOINTS):
+            yield seed
+            missing.remove(habit)
+        if not missing:
             return
 
 
@@ -103,7 +114,7 @@ def main() -> None:
     release = os.environ.get("RELEASED_PROGRAMS")
     with closing(new_keys(Path(release or programs), folder)) as keys:
         if release:
-            found = {fault for seed in RELEASE_SEEDS if (fault := find_known_fault(seed, next(keys)))}
+            found = {fault for seed in release_seeds() if (fault := find_known_fault(seed, next(keys)))}
             print("These faults were found:", *sorted(found), sep="\n  ")
             assert len(found) >= KNOWN_FAULTS_MIN, "the generator or the checker has become too weak"
         else:

@@ -19,6 +19,8 @@ class Breach(Enum):
     FALSE_CREDIT = "a credit without money"
     EARLY_CREDIT = "a credit before its block is final"
     UNREPORTED = "money is unreported under the verdict `reconciled`"
+    UNCOUNTED_INCREASE = "the verdict is `reconciled` while an increase in a final block waits for its review"
+    SKIPPED = "a later starting block skips money, without a review or a finding"
     UNNAMED_PATHS = "the report does not name the deposit paths without events"
     SECOND_ID = "a second ID without `possible_repeat`"
     NEEDLESS_REVIEW = "an ordinary deposit needs a person"

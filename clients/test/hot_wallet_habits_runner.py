@@ -49,6 +49,7 @@ class Runner:
         self._true_findings = {"uncertain_deposits"} if setup.discards_state else set()
         self._swept: Counter[Account] = Counter()
         self._cursor = "0"
+        self._uncounted: list[Transfer] = []
         self._report: Any = None
 
         self._anvil = stack.enter_context(Anvil())
@@ -175,7 +176,7 @@ class Runner:
             node.repeats_entries = habit == "repeated entries"
             node.empty_calls = habit == "empty answers"
             node.indexed_blocks = KEPT_BLOCKS if habit == "discarded receipts" else None
-            node.first_logs = head - OPEN_BLOCKS if habit == "discarded logs" else 0
+            node.first_logs = self._final_block() + 1 if habit == "discarded logs" else 0
             node.stalled_at = {"stalled": head, "rewinding": head - CLEAR_LAG}.get(habit)
             node.hangs = habit == "hanging"
             node.down = habit == "down"
@@ -340,8 +341,10 @@ class Runner:
         """With sound endpoints, everything is reported once the block of a reading is final."""
         self.check()
         missing = self.ledger.missing(self._final_block())
-        require(not missing or self._report["verdict"] != "reconciled", Breach.UNREPORTED, missing)
-        if self._report["verdict"] != "reconciled":
+        if self._report["verdict"] == "reconciled":
+            # `close` fails for these. Going on shows whether they are late or lost.
+            self._uncounted += missing
+        if missing or self._report["verdict"] != "reconciled":
             self.mine(OPEN_BLOCKS)
             self.check()
         require(self._report["verdict"] == "reconciled", Breach.LASTING_DOUBT, self._report["doubts"])
@@ -349,7 +352,8 @@ class Runner:
         if any(finding["kind"] == "uncertain_deposits" for finding in self._report["findings"]):
             self.ledger.audit_skipped_blocks(self._final_block())
         missing = self.ledger.missing(self._final_block())
-        require(not missing, Breach.UNREPORTED, missing)
+        require(all(each.is_skipped for each in missing), Breach.UNREPORTED, missing)
+        require(not missing, Breach.SKIPPED, missing)
 
     def close(self) -> None:
         """The credits equal what the addresses hold and what sweeps took, less what was never to be reported."""
@@ -363,3 +367,4 @@ class Runner:
         unwatched = json.dumps(self._report["unwatched"])
         count = len(self._customers)
         require(count == CUSTOMERS or f"m/0/{count}" in unwatched, Breach.UNNAMED_PATHS, unwatched)
+        require(not self._uncounted, Breach.UNCOUNTED_INCREASE, self._uncounted)
