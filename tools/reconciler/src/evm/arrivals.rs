@@ -38,6 +38,7 @@ impl Scan<'_> {
             && !self.is_own(arrival)
             && !deposits::is_decided(self.store.db, &deposit)?
             && self.store.is_checked_from(account, block.number)?
+            && self.store.books()?.of_account(self.store, account)?.is_some_and(|book| book.is_scanned)
         {
             self.store.set_reviewed_up_to(account, block.number)?;
         }
