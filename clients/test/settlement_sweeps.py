@@ -198,7 +198,7 @@ class Sweeps(SendTest):
 
     def test_wrong_or_unknown_decimals_stop_only_their_token_and_missing_ones_warn(self) -> None:
         def decimals(params: list[Any], result: str) -> str:
-            if params[0]["data"] != call_data("decimals()"):
+            if params[0]["data"] != "0x313ce567":
                 return result
             if isinstance(answer, RpcError):
                 raise answer
