@@ -347,6 +347,9 @@ class Runner:
         if missing or self._report["verdict"] != "reconciled":
             self.mine(OPEN_BLOCKS)
             self.check()
+        if self._report["verdict"] == "findings":
+            # A finding can come with a review, and only the next report shows its acceptance.
+            self.check()
         require(self._report["verdict"] == "reconciled", Breach.LASTING_DOUBT, self._report["doubts"])
 
         if any(finding["kind"] == "uncertain_deposits" for finding in self._report["findings"]):
