@@ -1,5 +1,6 @@
 //! The sender's configuration file. docs/integrate/sending.md describes each setting.
 
+use crate::fees::PLAIN_GAS;
 use crate::payment::parse_amount;
 use anyhow::{Context as _, anyhow, ensure};
 use serde::Deserialize;
@@ -160,6 +161,10 @@ impl Config {
             monitor_listen: file.monitor_listen,
             sweep: file.sweep.map(|table| table.read(file.path.as_deref())).transpose()?,
         };
+        ensure!(
+            config.min_tip <= config.max_fee / u128::from(PLAIN_GAS),
+            "`min_tip` is in gwei, and alone makes every transaction cost more than `max_fee`"
+        );
         ensure!(config.state.file_name().is_some(), "`state` must name a file, such as \"send.db\"");
         ensure!(config.confirmations != Some(0), "`confirmations` must be at least 1");
         ensure!(!config.fund_approvals || !config.approval_paths.is_empty(), "`fund_approvals` needs `approval_paths`");

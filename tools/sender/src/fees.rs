@@ -4,7 +4,7 @@ use crate::payment::Transfer;
 use serde::{Deserialize, Serialize};
 
 /// The gas of a transaction that runs no code.
-const PLAIN_GAS: u64 = 21_000;
+pub(crate) const PLAIN_GAS: u64 = 21_000;
 
 /// A token transfer costs 17,100 more if the payee's balance has fallen to zero since the estimate.
 const EMPTY_BALANCE_GAS: u64 = 20_000;

@@ -9,6 +9,7 @@ use crate::series::NextRequest;
 use crate::slot::{Draft, Place, Slot, Version};
 use crate::text::Text;
 use alloy_primitives::{Address, U256};
+use std::time::Instant;
 use tally_client::Client;
 use tally_domain::decimal::format_trimmed;
 
@@ -118,6 +119,10 @@ impl Driver<'_> {
                 }
             }
             slot.pace.has_funds = slot.pace.notice.is_none();
+            if slot.pace.has_funds {
+                // The wait for funds says nothing about the fee.
+                slot.pace.replace_at = Some(Instant::now() + self.config.bump_after);
+            }
             if !slot.pace.has_funds && self.outbox.under(&prefix(&version))?.iter().any(has_missed_deadline) {
                 self.withdraw(slot, Notice::budget_deadline().ending(State::Refused))?;
                 continue;
