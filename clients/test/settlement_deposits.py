@@ -273,6 +273,8 @@ class Deposits(DepositTest):
         self.chain.transact(**transfer(self.alice, TOKEN))
         self.chain.finalise()
         self.assertEqual(self.news(), ["seen 1 USDC"])
+        [wait] = self.report["chains"][0]["waiting_deposits"]
+        self.assertEqual((wait["reason"], wait["count"]), ("endpoints", 1))
         with self.reconciler.follow() as program:
             proxy.reset()
             [event] = program.wait_for("the final event", lambda: self.page()["events"])

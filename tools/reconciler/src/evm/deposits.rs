@@ -51,7 +51,7 @@ impl Scan<'_> {
         }
 
         let final_block = self.store.final_block()?;
-        let waiting = if self.is_undisputed(final_block)? {
+        let mut waiting = if self.is_undisputed(final_block)? {
             let mut waiting = self.report_arrivals(final_block)?;
             self.store.atomically(|| self.report_increases(final_block))?;
             waiting.extend(self.store.unreported_increases()?.map(|count| (Wait::Increase, count)));
@@ -63,7 +63,21 @@ impl Scan<'_> {
         if self.keys.iter().any(|key| !key.deposits.is_empty()) {
             self.report_seen(final_block)?;
         }
+        let overdue = self.overdue_deposits(final_block)?;
+        if overdue > 0 {
+            *waiting.entry(Wait::Endpoints).or_default() += overdue;
+        }
         Ok(waiting)
+    }
+
+    /// The number of seen deposits whose blocks too few endpoints call final. Without a doubt, that passes in a moment.
+    fn overdue_deposits(&self, final_block: u64) -> anyhow::Result<u64> {
+        let highest = self.sources.iter().map(|source| source.final_block).max().unwrap_or_default();
+        if highest <= final_block || self.doubts.list().is_empty() {
+            return Ok(0);
+        }
+        let seen = deposits::pending(self.store.db, self.store.chain)?;
+        Ok(seen.iter().filter(|one| (final_block + 1..=highest).contains(&one.block)).count() as u64)
     }
 
     fn hold_all(&self, wait: Wait) -> anyhow::Result<BTreeMap<Wait, u64>> {
