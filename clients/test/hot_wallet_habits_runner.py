@@ -51,6 +51,7 @@ class Runner:
         self._cursor = "0"
         self._uncounted: list[Transfer] = []
         self._report: Any = None
+        self._is_state_lost = False
 
         self._anvil = stack.enter_context(Anvil())
         self._prepare_chain(key)
@@ -237,6 +238,9 @@ class Runner:
 
     def _set_start(self, block: int) -> None:
         self._stop()
+        # A new file knows no earlier starting block, so the manual asks for one before the oldest uncredited deposit.
+        if self._is_state_lost:
+            block = min([block, *(each.block - 1 for each in self.ledger.missing(block))])
         self._start = block
         self._key["starting_block"] = {CHAIN: block}
         for transfer in self.ledger.missing(block):
@@ -245,8 +249,8 @@ class Runner:
             self._true_findings.add("uncertain_deposits")
 
     def lose_state(self) -> None:
-        """The manual asks for a starting block before the oldest deposit that is not credited."""
-        self._set_start(min([self._start, *(each.block - 1 for each in self.ledger.missing(self._start))]))
+        self._is_state_lost = True
+        self._set_start(self._start)
         self._reconciler.delete_state()
         self._cursor = "0"
         for transfer in self.ledger.transfers:
@@ -302,6 +306,7 @@ class Runner:
         self._stop()
         report = self._report = self._reconciler.run()
         assert "doubts" in report, report
+        self._is_state_lost = False
         self._journal.append(f"    {report['verdict']}: {report['doubts']}")
         self._read_events()
         self._accept_findings()
