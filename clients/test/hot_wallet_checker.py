@@ -101,8 +101,16 @@ class Checker:
                         removed = (data["deposit"], data["block_hash"], data["units"])
                         require(removed not in credited, f"removed after its credit: {event}")
                     case "review":
-                        is_increase = data["cause"] == "unexplained_increase" and data["asset"] == "ETH"
+                        is_increase = "transaction" not in data and data["asset"] == "ETH"
                         require(is_increase and int(data["units"]) <= internal[address], f"a needless review: {event}")
+
+            # Across all state files, the same coins are new at most once.
+            new: Counter[str] = Counter()
+            for data in unique(events, "review"):
+                if data["cause"] != "possible_repeat":
+                    require(data["cause"] == "unexplained_increase", f"a review has the wrong cause: {data}")
+                    new[data["address"].lower()] += int(data["units"])
+            require(new <= internal, f"an increase was repeated as a new one: {new}")
         for events in self.records.lists:
             require(len({event["id"] for event in events}) == len(events), "the list repeats an event")
 
