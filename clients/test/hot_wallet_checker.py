@@ -165,10 +165,10 @@ class Checker:
         for each in (each for each in history if each.sender in self.truth.paths):
             final = {asset: held(history, address, asset, each.block - FINAL_DEPTH) for asset in THRESHOLDS}
             due = {asset for asset, units in final.items() if units >= THRESHOLDS[asset]}
-            if not could_simulate:
+            # After a failed sweep, fees may be spent only on the other assets.
+            if has_failed or not could_simulate:
                 due.discard("BLK")
             facts = f"{each} at {self.truth.paths[address]}, which has {history}"
-            require(not has_failed, f"fees were spent after a failed sweep: {facts}")
             # Gas may exceed the cap, so that its nonce does not hold up withdrawals.
             require(
                 each.gas_price <= MAX_GAS_PRICE or each.sender != address, f"the gas price is above the cap: {facts}"
@@ -183,7 +183,7 @@ class Checker:
             else:
                 require(blocked_at and "BLK" in due, f"a fee was wasted: {facts}")
             is_funded = each.sender != address
-            has_failed = not each.has_succeeded
+            has_failed |= not each.has_succeeded
 
     def _check_all_swept(self, balances: dict[tuple[str, str], int]) -> None:
         blocked = {each.blocked for each in self.truth.transactions}
