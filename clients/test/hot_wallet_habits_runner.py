@@ -342,9 +342,15 @@ class Runner:
                 require(finding["kind"] in self._true_findings, Breach.FALSE_FINDING, finding)
                 cluster.shared().tally(f"reconcile accept --config {self._reconciler.file} {finding['id']} --note seen")
 
+    def _audit_skipped_blocks(self) -> None:
+        """The manual asks for this of whoever accepts the finding."""
+        if any(finding["kind"] == "uncertain_deposits" and finding["accepted"] for finding in self._report["findings"]):
+            self.ledger.audit_skipped_blocks(self._final_block())
+
     def settle(self) -> None:
         """With sound endpoints, everything is reported once the block of a reading is final."""
         self.check()
+        self._audit_skipped_blocks()
         missing = self.ledger.missing(self._final_block())
         if self._report["verdict"] == "reconciled":
             # `close` fails for these. Going on shows whether they are late or lost.
@@ -357,8 +363,7 @@ class Runner:
             self.check()
         require(self._report["verdict"] == "reconciled", Breach.LASTING_DOUBT, self._report["doubts"])
 
-        if any(finding["kind"] == "uncertain_deposits" for finding in self._report["findings"]):
-            self.ledger.audit_skipped_blocks(self._final_block())
+        self._audit_skipped_blocks()
         missing = self.ledger.missing(self._final_block())
         require(all(each.is_skipped for each in missing), Breach.UNREPORTED, missing)
         require(not missing, Breach.SKIPPED, missing)
