@@ -107,7 +107,8 @@ fn floor(error: &RpcError) -> Option<Floor> {
 
 fn cause(error: &RpcError) -> Cause {
     let low_fee = floor(error).map_or(Cause::LowFee, Cause::BelowFloor);
-    let causes = [(LOW_FUNDS, Cause::LowFunds), (LOW_GAS, Cause::LowGas), (LOW_FEE, low_fee)];
+    // Nethermind's "FeePerGas too low" is about the fee, so that comes before the gas.
+    let causes = [(LOW_FUNDS, Cause::LowFunds), (LOW_FEE, low_fee), (LOW_GAS, Cause::LowGas)];
     causes.into_iter().find(|(phrases, _)| mentions(error, phrases)).map_or(Cause::Other, |(_, cause)| cause)
 }
 
