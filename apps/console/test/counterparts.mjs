@@ -25,8 +25,9 @@ export async function withChain(token, balances, use) {
       if (error) throw new Error(`${method}: ${error.message}`);
     };
     const word = (value) => `0x${BigInt(value).toString(16).padStart(64, "0")}`;
-    // A token that only implements balanceOf: it returns the storage slot that its argument names.
+    // The token answers every call with the storage slot that its argument names. `decimals()` thus reads slot 0.
     await rpc("anvil_setCode", token, "0x6004355460005260206000f3");
+    await rpc("anvil_setStorageAt", token, word(0), word(6));
     for (const [address, [wei, units]] of Object.entries(balances)) {
       await rpc("anvil_setBalance", address, `0x${wei.toString(16)}`);
       await rpc("anvil_setStorageAt", token, word(address), word(units));
