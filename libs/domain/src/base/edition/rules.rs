@@ -252,5 +252,9 @@ rules! {
         AdminsCanSign,
         /// A bundle's version can be far above its predecessor's.
         LargeVersionSteps,
+        /// A route's parameters have more types, which cannot carry a card number.
+        MoreParameterTypes,
+        /// A route can declare that its processor ignores idempotency keys, and then refuses `repeats`.
+        RoutesWithoutIdempotency,
     }
 }
