@@ -1,7 +1,16 @@
 // The card form. Card data goes only to the collector. The shop's page learns the focus, the validity, the brand and
 // the result.
 
-import { compact, findBrand, formatExpiry, formatNumber, isWithin, readExpiry, readNumber } from "./input.js";
+import {
+  compact,
+  findBrand,
+  formatExpiry,
+  formatNumber,
+  hasWrongLength,
+  isWithin,
+  readExpiry,
+  readNumber,
+} from "./input.js";
 
 /** @typedef {"number" | "expiry" | "cvv" | "holder"} Field */
 /** @typedef {{token: string, brand: string, last4: string, expiry: string, return_url?: string}} Card */
@@ -76,6 +85,7 @@ function problem(field) {
   const bytes = new TextEncoder().encode(read(field)).length;
   const range = brandRange(true);
   if (bytes === 0) return `invalid_${field}`;
+  if (field === "number" && hasWrongLength(terms.brands, read(field))) return "invalid_number";
   if (field === "cvv" && range && !isWithin(range.cvv, bytes)) return "cvv_too_long";
   return field === "holder" && bytes > terms.holder_max_bytes ? "holder_too_long" : "";
 }

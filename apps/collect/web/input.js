@@ -18,6 +18,12 @@ const EXPIRY_SPELLINGS = [
   /^20(?<year>\d\d)(?<month>\d\d)$/,
 ];
 
+/**
+ * The lengths of the brands whose numbers are well known. The node's table has only the shortest and the longest.
+ * @type {Record<string, number[]>}
+ */
+const ISSUED_LENGTHS = { visa: [13, 16, 18, 19], mastercard: [16], amex: [15] };
+
 /** @type {(range: Range, value: number) => boolean} */
 export const isWithin = ({ start, end }, value) => start <= value && value <= end;
 
@@ -72,6 +78,9 @@ export function readExpiry(value) {
 export const formatExpiry = (value) =>
   value.replace(/^(0[1-9]|1[0-2]) \/ $/, "$1").replace(/^(0[1-9]|1[0-2])(?=\d)/, "$1 / ");
 
+/** @type {(table: BrandRange[], number: string) => BrandRange[]} */
+const rowsOfPrefix = (table, number) => table.filter(({ prefixes }) => isWithin(prefixes, Number(number.slice(0, 6))));
+
 /**
  * Finds a number's brand as the node does. A number that is still being typed may be too short for it.
  * @type {(table: BrandRange[], number: string, isComplete: boolean) => BrandRange | undefined}
@@ -79,8 +88,19 @@ export const formatExpiry = (value) =>
 export function findBrand(table, number, isComplete) {
   /** @param {BrandRange} row */
   const width = ({ prefixes }) => prefixes.end - prefixes.start;
-  const matches = table.filter(({ prefixes }) => isWithin(prefixes, Number(number.slice(0, 6))));
-  const [row] = matches.sort((a, b) => width(a) - width(b));
+  const [row] = rowsOfPrefix(table, number).sort((a, b) => width(a) - width(b));
   if (!row || number.length > row.lengths.end) return undefined;
   return isComplete && number.length < row.lengths.start ? undefined : row;
+}
+
+/**
+ * Whether a number begins like a brand that never has its length. One in ten numbers with a missing or doubled digit
+ * still has a valid check digit.
+ * @type {(table: BrandRange[], number: string) => boolean}
+ */
+export function hasWrongLength(table, number) {
+  // Another brand can own a part of the range.
+  const own = findBrand(table, number, true);
+  const rows = own ? [own] : rowsOfPrefix(table, number);
+  return rows.some(({ brand }) => ISSUED_LENGTHS[brand]?.includes(number.length) === false);
 }

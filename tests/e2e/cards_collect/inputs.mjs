@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 
 // Older versions of Node.js would take the file for CommonJS.
-const { findBrand, formatExpiry, formatNumber, readExpiry, readNumber } = await import(
+const { findBrand, formatExpiry, formatNumber, hasWrongLength, readExpiry, readNumber } = await import(
   `data:text/javascript;base64,${readFileSync("input.js", "base64")}`
 );
 
@@ -79,6 +79,15 @@ function checkFormatsChangeOnlySeparators() {
   }
 }
 
+function checkLengths(table) {
+  const all = [12, 13, 14, 15, 16, 17, 18, 19];
+  const accepted = (prefix) => all.filter((length) => !hasWrongLength(table, prefix.padEnd(length, "0")));
+  assert.deepEqual(accepted("424242"), [13, 16, 18, 19]);
+  assert.deepEqual(["555555", "222100", "378282"].map(accepted), [[16], [16], [15]]);
+  // Maestro inside Visa's range, Discover, and an unknown brand.
+  for (const prefix of ["493698", "601111", "979200"]) assert.deepEqual(accepted(prefix), all, prefix);
+}
+
 /** `table` is what the collector serves. brands.json has the node's answers. */
 export function checkInputs(table) {
   for (let round = 0; round < 5000; round++) {
@@ -86,6 +95,7 @@ export function checkInputs(table) {
     checkExpiry();
     checkFormatsChangeOnlySeparators();
   }
+  checkLengths(table);
   assert.deepEqual(["431", "131", "123", "2031"].map(readExpiry), ["2031-04", "2031-01", "", ""]);
   for (const [number, brand] of JSON.parse(readFileSync("brands.json"))) {
     assert.equal(findBrand(table, number, true)?.brand ?? "unknown", brand, number);
