@@ -216,6 +216,7 @@ async fn collector_stores_one_card_for_each_valid_ticket_and_refuses_everything_
 
     tickets::decide_the_fields(&cluster, &first);
     tickets::give_one_cvv_to_a_saved_card(&cluster, [&first, &second], &token).await;
+    tickets::keep_the_details_of_a_known_card(&cluster, &first, &processor, &token).await;
     tickets::log_names_the_denied_action(&cluster, &config("denied.toml", ""));
     limits_attempts(&Collector::start(&config("3.toml", "attempts_per_ip = 2")), false);
     limits_attempts(

@@ -101,9 +101,17 @@ impl Submission {
     }
 
     pub fn details(&self) -> CardDetails {
-        let details = self.expiry.into_iter().fold(CardDetails::new(), CardDetails::expiry);
-        let details = self.cvv.iter().fold(details, |details, cvv| details.cvv(cvv.0.as_bytes()));
+        let details = self.expiry.into_iter().fold(self.cvv_alone(), CardDetails::expiry);
         self.holder.iter().fold(details, |details, name| details.holder(&name.0))
+    }
+
+    /// The details that a stored card receives.
+    pub fn changes(&self) -> CardDetails {
+        if self.ticket.keep_details { self.cvv_alone() } else { self.details() }
+    }
+
+    fn cvv_alone(&self) -> CardDetails {
+        self.cvv.iter().fold(CardDetails::new(), |details, cvv| details.cvv(cvv.0.as_bytes()))
     }
 }
 

@@ -116,7 +116,7 @@ pub async fn store(client: &Client, submission: &Submission) -> Result<StoredCar
     let token = token.ok_or(Failure::TicketUsed)?;
     // Tokenizing leaves a known card unchanged. New cards are updated too, so that neither the response time nor an
     // error shows which case it was.
-    if domain.reuse == "per-subject" {
+    if domain.reuse == "per-subject" && !submission.changes().is_empty() {
         update(client, submission, &token).await?;
     }
     let last4 = pan.last4().map(|digits| digits.as_str().to_owned()).unwrap_or_default();
@@ -170,7 +170,7 @@ async fn use_ticket<T, F: Future<Output = Result<T, ClientError>>>(
     Ok(None)
 }
 
-/// Stores the details and the CVV, unless an earlier submission has. A late repeat must not bring back a CVV that a
+/// Applies the submission's changes, unless an earlier submission has. A late repeat must not bring back a CVV that a
 /// charge has used.
 async fn update(client: &Client, submission: &Submission, token: &CardToken) -> Result<(), Failure> {
     let ticket = &submission.ticket;
@@ -178,7 +178,7 @@ async fn update(client: &Client, submission: &Submission, token: &CardToken) -> 
     for attempt in 1.. {
         let revision = show(client, ticket, token).await.map_err(|error| failure("show_token", error))?.revision;
         let subject = Some(ticket.subject.clone());
-        let update = CardUpdate::new(token.clone(), revision, subject, submission.details()).map_err(failed)?;
+        let update = CardUpdate::new(token.clone(), revision, subject, submission.changes()).map_err(failed)?;
         let id = ticket.request_id(&format!("update-{attempt}"));
         let intent = client.sign_intent(update.params(ticket.domain.clone()).request_id(id)).map_err(failed)?;
         let Err(error) = client.update_card(&intent, &update).await else { break };

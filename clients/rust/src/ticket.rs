@@ -70,6 +70,9 @@ pub struct Ticket {
     /// The card token of a saved card of the subject. The form then asks only for that card's CVV.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
+    /// Whether a card that is already stored gets only the CVV, so that a typing error cannot replace its details.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep_details: bool,
 }
 
 /// Whether a ticket asks for a field of the card form.
@@ -128,6 +131,7 @@ impl Ticket {
             holder: None,
             cvv: None,
             token: None,
+            keep_details: false,
         })
     }
 

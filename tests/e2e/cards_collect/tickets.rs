@@ -3,6 +3,7 @@
 use super::{Collector, charge, submission, submission_by, with};
 use crate::harness::cards::CANARY;
 use crate::harness::cluster::Cluster;
+use crate::harness::processor::Processor;
 use serde_json::{Value, json};
 use std::path::Path;
 use tally_client::ticket::{Requirement, Ticket};
@@ -71,6 +72,29 @@ pub(super) async fn give_one_cvv_to_a_saved_card(
     assert_eq!(second.error_of(&with(&body, "cvv", "444")), "409 ticket_used");
     assert_eq!(second.open(&body)["error"], "ticket_used");
     assert_eq!(charge(cluster, token).await, Err("CVV_MISSING".into()));
+}
+
+/// `token` is Ada's card, which expires in 2091-05.
+pub(super) async fn keep_the_details_of_a_known_card(
+    cluster: &Cluster,
+    collector: &Collector,
+    processor: &Processor,
+    token: &CardToken,
+) {
+    let typo = || {
+        let body = submission_by(cluster, "shop", |ticket| {
+            ticket.keep_details = true;
+            ticket.cvv = Some(Requirement::Optional);
+        });
+        with(&body, "expiry", "2099-05")
+    };
+    assert_eq!(collector.token_of(&with(&typo(), "cvv", "")), *token);
+
+    // The response has the typed date, so it does not show that the card was known.
+    assert_eq!(collector.post(&with(&typo(), "cvv", "555")).1["expiry"], "2099-05");
+    charge(cluster, token).await.unwrap();
+    let sent: Value = serde_json::from_str(&processor.received().last().unwrap().body).unwrap();
+    assert_eq!(sent["card"], json!({ "number": CANARY, "expiry": "2091-05", "cvc": "555" }));
 }
 
 pub(super) fn log_names_the_denied_action(cluster: &Cluster, config: &Path) {
