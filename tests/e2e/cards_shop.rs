@@ -1,6 +1,7 @@
-//! `tally dev shop` in Chromium: the example shop, the shipped routes and the test processor.
+//! `tally dev shop` in Chromium and in random histories: the example shop, the shipped routes and the test processor.
 
-use crate::harness::{programs, stock};
+use crate::harness::{programs, released, stock};
+use crate::packages::run_script;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Deserializer, Value};
 use std::process::{Child, Command, Stdio};
@@ -30,4 +31,17 @@ fn the_example_shop_charges_each_order_once_through_challenges_declines_and_doub
     let ready: Value = Deserializer::from_reader(output).into_iter().next().unwrap().unwrap();
     assert!(ready["shop_url"].is_string(), "{ready}");
     stock::run_ok(Command::new("node").arg(tour).arg(ready.to_string()).arg(shop.0.id().to_string()));
+}
+
+/// Runs a fixed seed, or those that `TALLY_MERCHANT_SEED` and `TALLY_MERCHANT_SECONDS` select. With
+/// `TALLY_MERCHANT_RELEASE` set, it runs the programs of the last release, and must find their known faults.
+#[test]
+fn random_histories_keep_orders_charges_and_tokens_in_agreement() {
+    run_script("merchant.py", |python| {
+        if std::env::var_os("TALLY_MERCHANT_RELEASE").is_some() {
+            python.env("RELEASED_PROGRAMS", released::program("tally").parent().unwrap());
+            python.env_remove(programs::DIGEST_VARIABLE);
+        }
+        python
+    });
 }

@@ -80,6 +80,8 @@ pub(crate) const PARTS: &[Part] = &[
     Part { name: "exchange/large", minutes: 12, run: |root| with_slow_cases(root, "settlement::books_of_an_exchange") },
     Part { name: "exchange/habits", minutes: 18, run: exchange_habits },
     Part { name: "exchange/known-faults", minutes: 12, run: exchange_known_faults },
+    Part { name: "merchant/histories", minutes: 19, run: merchant_histories },
+    Part { name: "merchant/known-faults", minutes: 10, run: merchant_known_faults },
     Part { name: "restrictive", minutes: 16, run: restrictive },
     Part { name: "reproducible", minutes: 150, run: reproducible },
     Part { name: "speed", minutes: 150, run: speed::run },
@@ -172,6 +174,17 @@ fn exchange_habits(root: &Path) -> anyhow::Result<()> {
 fn exchange_known_faults(root: &Path) -> anyhow::Result<()> {
     released::programs(root)?;
     cluster_tests(root, "settlement::deposits_are_right", "TALLY_EXCHANGE_RELEASE", "1")
+}
+
+fn merchant_histories(root: &Path) -> anyhow::Result<()> {
+    /// How long new histories are started. One takes about two minutes.
+    const SECONDS: &str = "900";
+    cluster_tests(root, "cards_shop::random_histories", "TALLY_MERCHANT_SECONDS", SECONDS)
+}
+
+fn merchant_known_faults(root: &Path) -> anyhow::Result<()> {
+    released::programs(root)?;
+    cluster_tests(root, "cards_shop::random_histories", "TALLY_MERCHANT_RELEASE", "1")
 }
 
 fn restrictive(root: &Path) -> anyhow::Result<()> {
