@@ -6,6 +6,7 @@ import (
 	"maps"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 	"unicode"
@@ -16,7 +17,13 @@ import (
 // The longest life of a ticket that the collector accepts.
 const ticketLifetime = 30 * time.Minute
 
+// Nodes do not search text for cards of 12 digits, which look like parts of UUIDs.
+const textDigitsMin = 13
+
+const prefixAdvice = "Write any other number directly after a letter and without separators, as in c1234"
+
 var (
+	cardGroups = regexp.MustCompile(`^([0-9]+|[0-9]{2,6}([ -][0-9]{2,6})+)$`)
 	cardDigits = regexp.MustCompile(`^[0-9]{12,19}$`)
 	// The form of a card token, and of a token domain, a subject and a purpose.
 	cardName = regexp.MustCompile(`^[A-Za-z0-9._-]{1,64}$`)
@@ -168,8 +175,12 @@ type TicketOptions struct {
 // TicketWith is like [Client.Ticket], and also chooses the form's fields.
 func (c *Client) TicketWith(form, domain, subject string, o TicketOptions) (Secret, error) {
 	for _, name := range []string{domain, subject} {
-		if !cardName.MatchString(name) || isCardNumber(name) {
-			return Secret{}, usage("a domain or subject has 1 to 64 letters, digits and `._-`, and is not a card number")
+		if !cardName.MatchString(name) {
+			return Secret{}, usage("a domain or subject has 1 to 64 letters, digits and `._-`")
+		}
+		// No node sees a ticket, so only the customer would learn that a prefix such as "c-" does not help.
+		if nodesRefuse(name) || slices.ContainsFunc(strings.FieldsFunc(name, unicode.IsPunct), nodesRefuse) {
+			return Secret{}, usage("the domain or subject looks like a card number. %s", prefixAdvice)
 		}
 	}
 	ticket := map[string]any{
@@ -192,10 +203,26 @@ func (c *Client) TicketWith(form, domain, subject string, o TicketOptions) (Secr
 // checkLogged keeps a card number that is passed by mistake out of the intent, which stays in the audit log.
 func checkLogged(opts []Option, texts ...string) error {
 	o, _, err := resolve(opts)
-	if slices.ContainsFunc(append(texts, o.note), isCardNumber) {
-		return usage("the domain, token, route, purpose or note looks like a card number; these are logged as they are")
+	if slices.ContainsFunc(append(texts, o.note), nodesRefuse) {
+		return usage("the domain, token, route, purpose or note looks like a card number. %s", prefixAdvice)
 	}
 	return err
+}
+
+// nodesRefuse says whether nodes take the whole text for a card number. They also search within a text.
+func nodesRefuse(text string) bool {
+	if !isCardNumber(text) || !cardGroups.MatchString(strings.TrimSpace(text)) {
+		return false
+	}
+	digits := digitsOf(text)
+	prefix, _ := strconv.Atoi(digits[:6])
+	for _, row := range contract.CardRanges() {
+		first, last, shortest, longest := row[0], row[1], row[2], row[3]
+		if first <= prefix && prefix <= last {
+			return max(shortest, textDigitsMin) <= len(digits) && len(digits) <= longest
+		}
+	}
+	return false
 }
 
 // digitsOf removes the spaces, dashes and invisible characters that may separate the digits of a card number.

@@ -41,7 +41,7 @@ func (c *Client) ShowToken(ctx context.Context, domain, token string, opts ...Op
 func (c *Client) ListTokens(
 	ctx context.Context, domain, subject, after string, limit uint32, opts ...Option,
 ) (tokens []*TokenInfo, next string, err error) {
-	if limit > pageMax || isCardNumber(after) {
+	if limit > pageMax || nodesRefuse(after) {
 		return nil, "", usage("a page has at most %d cards, and begins after a card token", pageMax)
 	}
 	response, err := c.submitSubject(ctx, tokenRPC("ListTokens", domain), subject, opts, func(hash []byte) contract.Fields {

@@ -27,7 +27,7 @@ type vector struct {
 	Content, Envelope, Salt, Plaintext, Transaction, Body                     hexText
 	Action, Kind, Purpose, Amount                                             uint64
 	Size, Threshold                                                           int
-	After                                                                     string
+	After, Text                                                               string
 	Revision, Limit                                                           uint32
 	Full                                                                      bool
 	Path                                                                      []uint32
@@ -42,6 +42,7 @@ type vector struct {
 	ReceivingPaths [][]uint32 `json:"receiving_paths"`
 	AskApproval    bool       `json:"ask_approval"`
 	RequestID      string     `json:"request_id"`
+	RefusedBy      string     `json:"refused_by"`
 	KeyPurpose     string     `json:"key_purpose"`
 	RevealPurpose  string     `json:"reveal_purpose"`
 	SigningInput   string     `json:"signing_input"`
@@ -253,5 +254,20 @@ func TestOutcomeVectors(t *testing.T) {
 		must(0, client.ReportOutcome(t.Context(), v.RequestID, tigertally.Outcome(v.Outcome), v.Reference))
 		testnode.Equal(t, "nodes that were told", len(reports.all()), 2)
 		testnode.Equal(t, v.Outcome, hexText(reports.all()[0].Request.Message("outcome").Bytes("payload")), v.Body)
+	}
+}
+
+func TestOnlyWhatNodesRefuseCountsAsACardNumber(t *testing.T) {
+	client := scripted(t, testnode.Answer(fields{}))
+	params := tigertally.ForwardParams{Domain: "cards", Token: "tok_1", Route: "pay"}
+	for _, v := range vectors(t, "card-vectors.json", "texts") {
+		check := func(err error, sorts ...string) {
+			testnode.Equal(t, v.Name, err != nil, slices.Contains(sorts, v.RefusedBy))
+			testnode.Equal(t, "the advice", err == nil || strings.Contains(err.Error(), "as in c1234"), true)
+		}
+		check(errorOf(client.SignForward(params, tigertally.WithNote(v.Text))), "sdks")
+		if !strings.Contains(v.Text, " ") {
+			check(errorOf(client.Ticket("https://pay.example", "cards", v.Text, "")), "sdks", "tickets")
+		}
 	}
 }

@@ -1,4 +1,4 @@
-// Generates src/gen from the node's own descriptor set and error code table, so that the client cannot drift from them.
+// Generates src/gen from the node's own descriptor set and tables, so that the client cannot drift from them.
 
 import { execFileSync } from "node:child_process";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
@@ -28,3 +28,5 @@ mkdirSync("src/gen/tally/v1", { recursive: true });
 for (const { name, content } of file) writeFileSync(`src/gen/${name}`, content);
 const reasons = readFileSync("../reasons.json", "utf8");
 writeFileSync("src/gen/reasons.ts", `export const REASONS: Record<string, [string, boolean]> = ${reasons}`);
+const ranges = readFileSync("../card-ranges.json", "utf8");
+writeFileSync("src/gen/card-ranges.ts", `export const CARD_RANGES: [number, number, number, number][] = ${ranges}`);

@@ -17,10 +17,10 @@ const PACKAGE_DIR: &str = "tally/v1";
 const GENERATED_DIR: &str = "proto/src/generated";
 /// The descriptor set, without source positions: reflection needs none, and a comment must not change it.
 const DESCRIPTOR_FILE: &str = "tally.bin";
-/// The Go SDK's copies of the descriptor set and of [`REASONS_FILE`]. A Go module cannot embed files outside itself.
+/// The Go SDK's copies of the descriptor set and of [`SDK_TABLES`]. A Go module cannot embed files outside itself.
 const GO_DIR: &str = "clients/go/internal/contract/generated";
-/// The class of each error reason, in `clients/`.
-const REASONS_FILE: &str = "reasons.json";
+/// The tables in `clients/` that the SDKs share: the class of each error reason, and the card brands' ranges.
+const SDK_TABLES: [&str; 2] = ["reasons.json", "card-ranges.json"];
 
 /// Messages that carry a secret. They get no `Debug`, so that no log can show one by mistake.
 const SECRET_MESSAGES: [&str; 17] = [
@@ -123,9 +123,12 @@ fn generate(root: &Path) -> anyhow::Result<Vec<(&'static str, Files)>> {
 
 fn go_contract(root: &Path, api: &Files) -> anyhow::Result<Files> {
     let descriptors = api.get(DESCRIPTOR_FILE).context("the API has no descriptor set")?.clone();
-    let path = root.join("clients").join(REASONS_FILE);
-    let reasons = fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
-    Ok(Files::from([(DESCRIPTOR_FILE.to_owned(), descriptors), (REASONS_FILE.to_owned(), reasons)]))
+    let mut files = Files::from([(DESCRIPTOR_FILE.to_owned(), descriptors)]);
+    for name in SDK_TABLES {
+        let path = root.join("clients").join(name);
+        files.insert(name.to_owned(), fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?);
+    }
+    Ok(files)
 }
 
 fn generate_formats(root: &Path, package: &FormatPackage) -> anyhow::Result<Files> {

@@ -14,6 +14,7 @@ fn contract() -> TempDir {
     fs::write(root.path().join("proto/tally/v1/greeter.proto"), CONTRACT).unwrap();
     fs::create_dir(root.path().join("clients")).unwrap();
     fs::write(root.path().join("clients/reasons.json"), "{}").unwrap();
+    fs::write(root.path().join("clients/card-ranges.json"), "[]").unwrap();
     for package in ["formats", "records", "audit"] {
         let directory = root.path().join(format!("proto/formats/tally/{package}/v1"));
         let schema =

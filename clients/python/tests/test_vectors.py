@@ -1,5 +1,6 @@
 """Tests the installed package against the shared vectors. Run by ../../test/sdks.py."""
 
+import contextlib
 import dataclasses
 import functools
 import unittest
@@ -74,6 +75,17 @@ class Calls(Scripted):
             with mock.patch("secrets.token_bytes", return_value=bytes.fromhex(vector["salt"])):
                 intent = self.sent(methods[call["call"]], functools.partial(driver.perform, call=call))
             self.assertEqual(intent["content"].hex(), vector["content"])
+
+    def test_only_what_nodes_refuse_counts_as_a_card_number(self) -> None:
+        client = self.client(closed_port())
+        for vector in FIXTURE["texts"]:
+            text, refused_by = vector["text"], vector["refused_by"]
+            advised = self.assertRaisesRegex(tally.UsageError, "as in c1234", msg=vector["name"])
+            with advised if refused_by == "sdks" else contextlib.nullcontext():
+                client.sign_forward(tally.Forward("cards", "tok_1", "pay"), note=text)
+            if " " not in text:
+                with advised if refused_by in ("sdks", "tickets") else contextlib.nullcontext():
+                    client.ticket("https://pay.example.com/shops/tea", "cards", text)
 
     def intent_of(self, vector: Any) -> Any:
         """Builds the calls that have random content directly, and sends the others to a node."""

@@ -43,8 +43,8 @@ const BACKDATE_MIN_MS: u64 = 2_000;
 const BACKDATE_MAX_MS: u64 = VALIDITY_MS - CLOCK_TOLERANCE_MS;
 
 /// The error hint for a card number in text that is stored verbatim.
-pub(crate) const CARD_NUMBER_HINT: &str =
-    "remove anything that looks like a card number, because this text is stored and logged verbatim";
+pub(crate) const CARD_NUMBER_HINT: &str = "remove anything that looks like a card number, because this text is stored \
+     and logged verbatim. Write any other number directly after a letter and without separators, as in c1234";
 
 /// The parameters of a request, before it is signed as an intent.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -3,6 +3,7 @@
 import { randomBytes } from "node:crypto";
 import { create, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
 import { UsageError, WrongAnswer } from "./errors.js";
+import { CARD_RANGES } from "./gen/card-ranges.js";
 import { type RevealResponse, TokenCallBodySchema, type TokenizeResponse } from "./gen/tally/v1/token_pb.js";
 import { IntentAction, IntentKind, KeyPurpose } from "./gen/tally/v1/types_pb.js";
 import { type Options, preAuthentication, type Signable } from "./intent.js";
@@ -15,6 +16,10 @@ const TICKET_TYPE = "application/vnd.tally.ticket.v1+json";
 /** The longest life of a ticket that the collector accepts, and the size of its ID. */
 const TICKET_MS = 30 * 60_000;
 const TICKET_ID_BYTES = 16;
+
+/** Nodes do not search text for cards of 12 digits, which look like parts of UUIDs. */
+const TEXT_DIGITS_MIN = 13;
+const PREFIX_ADVICE = "Write any other number directly after a letter and without separators, as in c1234";
 
 /** The forms of a revealed number: their values in `TokenCallBody.form`, and what the result must look like. */
 const FORMS = {
@@ -72,11 +77,23 @@ function isCardNumber(text: string): boolean {
   return terms.reduce((sum, term) => sum + (term > 9 ? term - 9 : term), 0) % 10 === 0;
 }
 
+/** Whether nodes take the whole text for a card number. They also search within a text. */
+function nodesRefuse(text: string): boolean {
+  if (!isCardNumber(text) || !/^(\d+|\d{2,6}([ -]\d{2,6})+)$/.test(text.trim())) return false;
+  const digits = digitsOf(text);
+  const prefix = Number(digits.slice(0, 6));
+  for (const [first, last, shortest, longest] of CARD_RANGES) {
+    if (prefix < first || prefix > last) continue;
+    return Math.max(shortest, TEXT_DIGITS_MIN) <= digits.length && digits.length <= longest;
+  }
+  return false;
+}
+
 /** An intent stays in the audit log, so a card number that is passed by mistake must not get into it. */
 export function checkLogged(texts: Record<string, string>): void {
   for (const [name, text] of Object.entries(texts)) {
     if (typeof text !== "string") throw new UsageError(`\`${name}\` must be a string`);
-    if (isCardNumber(text)) throw new UsageError(`\`${name}\` looks like a card number, and would be logged as it is`);
+    if (nodesRefuse(text)) throw new UsageError(`\`${name}\` looks like a card number. ${PREFIX_ADVICE}`);
   }
 }
 
@@ -163,6 +180,8 @@ export function buildTicket(
   if (![domain, subject].every((name) => /^[\w.-]{1,64}$/.test(name))) {
     throw new UsageError("a domain or subject has 1 to 64 letters, digits and `._-`");
   }
+  // No node sees a ticket, so only the customer would learn that a prefix such as "c-" does not help.
+  for (const part of subject.split(/[._-]/)) checkLogged({ subject: part });
   const ticket = {
     id: hex(randomBytes(TICKET_ID_BYTES)),
     audience,

@@ -62,6 +62,15 @@ test("commitments match the test vectors", async (t) => {
   }
 });
 
+test("only what nodes refuse counts as a card number", async () => {
+  const node = await scripted({});
+  for (const { name, text, refused_by: refusedBy } of fixture.texts) {
+    const check = (sorts, call) => (sorts.includes(refusedBy) ? assert.throws(call, /as in c1234/, name) : call());
+    check(["sdks"], () => node.signForward({ domain: "cards", token: "tok_1", route: "pay" }, { note: text }));
+    if (!text.includes(" ")) check(["sdks", "tickets"], () => node.ticket("https://pay.example", "cards", text));
+  }
+});
+
 const createKey = (node, { key, scheme, key_purpose: purpose, threshold, home }) =>
   node.createKey(key, { scheme, purpose, threshold, home, hsm: home !== undefined });
 

@@ -11,7 +11,7 @@ use std::process::{Command, Output};
 use tempfile::TempDir;
 
 /// The node's descriptor set and its table of error codes, from which the SDKs are built.
-pub const CONTRACT: [&str; 2] = ["proto/src/generated/tally.bin", "clients/reasons.json"];
+pub const CONTRACT: [&str; 3] = ["proto/src/generated/tally.bin", "clients/reasons.json", "clients/card-ranges.json"];
 
 const WHEELS_ONLY: &str = "--only-binary=:all:";
 

@@ -28,6 +28,8 @@ var (
 	descriptorSet []byte
 	//go:embed generated/reasons.json
 	reasonsJSON []byte
+	//go:embed generated/card-ranges.json
+	cardRangesJSON []byte
 )
 
 var files = sync.OnceValue(func() *protoregistry.Files {
@@ -38,6 +40,12 @@ var files = sync.OnceValue(func() *protoregistry.Files {
 
 var reasons = sync.OnceValue(func() (table map[string][2]any) {
 	must(0, json.Unmarshal(reasonsJSON, &table))
+	return table
+})
+
+// CardRanges returns the card brands' ranges of six-digit prefixes and of lengths. The first match of a prefix counts.
+var CardRanges = sync.OnceValue(func() (table [][4]int) {
+	must(0, json.Unmarshal(cardRangesJSON, &table))
 	return table
 })
 

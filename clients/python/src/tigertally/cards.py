@@ -10,6 +10,7 @@ from itertools import chain
 from typing import Literal, TypedDict, Unpack
 
 from . import _repeats
+from ._card_numbers import PREFIX_ADVICE, digits_of, is_card_number, nodes_refuse
 from ._contract import encode, encode_numbered
 from ._encoding import base64url, tagged_hash
 from ._session import Draft, Seed, Session, about
@@ -125,7 +126,7 @@ def tokenize(session: Session, /, domain: str, card: Card, subject: str = "", **
     token = str(answer.response.token)
     with about(answer.request_id):
         # A caller stores the token in the clear.
-        if not re.fullmatch(_TOKEN, token) or _is_card_number(token) or _digits(card.number) in _digits(token):
+        if not re.fullmatch(_TOKEN, token) or is_card_number(token) or digits_of(card.number) in digits_of(token):
             raise WrongAnswer("the result is not a card token")
     return token
 
@@ -140,7 +141,7 @@ def reveal(
     refuse_card_numbers(options, domain, token, purpose)
     answer = yield from session.submit(lambda _: reveal_draft(domain, token, purpose, full), options)
     number, details = answer.response.value.decode(errors="replace"), answer.response.details
-    is_valid = number.isdigit() and _is_card_number(number) if full else re.fullmatch(r"\*{8,15}[0-9]{4}", number)
+    is_valid = number.isdigit() and is_card_number(number) if full else re.fullmatch(r"\*{8,15}[0-9]{4}", number)
     with about(answer.request_id):
         if not is_valid:
             raise WrongAnswer(f"the result is not a {'whole' if full else 'masked'} card number")
@@ -257,29 +258,20 @@ def intent_fields(action: Action, domain: str, kind: int, content: bytes) -> dic
 
 def refuse_card_numbers(options: Options, *public: str) -> None:
     # The intent stays in the audit log, so a card number that is passed by mistake must not get into it.
-    if any(_is_card_number(text) for text in (*public, options.get("note", ""))):
-        raise UsageError(
-            "the domain, token, route, purpose or note looks like a card number; these are logged as they are"
-        )
-
-
-def _digits(text: str) -> str:
-    return re.sub("[ -]", "", text)
-
-
-def _is_card_number(text: str) -> bool:
-    """Card tokens that have only digits fail the Luhn check."""
-    if not re.fullmatch("[0-9]{12,19}", digits := _digits(text)):
-        return False
-    return sum(sum(divmod(int(digit) * (1 + index % 2), 10)) for index, digit in enumerate(digits[::-1])) % 10 == 0
+    if any(nodes_refuse(text) for text in (*public, options.get("note", ""))):
+        raise UsageError(f"the domain, token, route, purpose or note looks like a card number. {PREFIX_ADVICE}")
 
 
 def sign_ticket(
     session: Session, /, form: str, domain: str, subject: str, return_url: str | None = None, **ask: Unpack[FormFields]
 ) -> Steps[str]:
     """Signs a ticket for the card form."""
-    if not all(re.fullmatch("[A-Za-z0-9._-]{1,64}", name) and not _is_card_number(name) for name in (domain, subject)):
-        raise UsageError("a domain or subject has 1 to 64 letters, digits and `._-`, and is not a card number")
+    for name in (domain, subject):
+        if not re.fullmatch("[A-Za-z0-9._-]{1,64}", name):
+            raise UsageError("a domain or subject has 1 to 64 letters, digits and `._-`")
+        # No node sees a ticket, so only the customer would learn that a prefix such as "c-" does not help.
+        if any(nodes_refuse(part) for part in (name, *re.split("[._-]", name))):
+            raise UsageError(f"the domain or subject looks like a card number. {PREFIX_ADVICE}")
     if unknown := sorted(ask.keys() - FormFields.__optional_keys__):
         raise UsageError(f"unknown option `{unknown[0]}`")
     optional = {"return_url": return_url or None, **ask}

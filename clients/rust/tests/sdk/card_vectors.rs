@@ -4,16 +4,18 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use tally_client::BoundCard;
 use tally_client::cards::CardDetails;
+use tally_client::ticket::Ticket;
 use tally_domain::facts::currency::Currency;
 use tally_domain::token::{CardAmount, CardToken};
 use tally_domain::{Digest, RouteName, SecretBytes, Subject};
 use tally_tokenization::actions::{ForwardCall, ListCall, UpdateCall, values_commitment};
 use tally_tokenization::card::update_commitment;
-use tally_tokenization::{Call, TokenCall};
+use tally_tokenization::plaintext::contains_pan;
+use tally_tokenization::{Call, TokenCall, brand};
 
-fn vectors() -> Vec<Value> {
+fn vectors(member: &str) -> Vec<Value> {
     let all: Value = serde_json::from_str(include_str!("../../../card-vectors.json")).unwrap();
-    all["commitments"].as_array().unwrap().clone()
+    all[member].as_array().unwrap().clone()
 }
 
 fn text<'a>(vector: &'a Value, name: &str) -> &'a str {
@@ -27,7 +29,7 @@ fn values(vector: &Value) -> BTreeMap<String, String> {
 /// Follows the page, and uses nothing of the product but SHA-256.
 #[test]
 fn vectors_follow_the_documented_layout() {
-    for vector in vectors() {
+    for vector in vectors("commitments") {
         let card = text(&vector, "card");
         let subject = text(&vector, "subject");
         let values = values(&vector);
@@ -62,7 +64,7 @@ fn details(sent: &Value) -> CardDetails {
 
 #[test]
 fn intent_contents_match_the_vectors() {
-    for vector in vectors() {
+    for vector in vectors("commitments") {
         let salt = hex::decode(text(&vector, "salt")).unwrap().try_into().unwrap();
         let subject = Subject::parse(text(&vector, "subject")).ok();
         let details = || details(&vector["details"]);
@@ -101,4 +103,36 @@ fn random_salts_differ() {
     let commit =
         || BoundCard::with_random_salt(SecretBytes::new(b"4242424242424242".into()), None).unwrap().commitment();
     assert_ne!(commit(), commit());
+}
+
+#[test]
+fn the_sdks_have_the_card_ranges_of_the_nodes_with_the_narrowest_first() {
+    let shared: Vec<(u32, u32, u8, u8)> = serde_json::from_str(include_str!("../../../card-ranges.json")).unwrap();
+    let mut expected: Vec<_> = brand::ranges()
+        .iter()
+        .map(|(first, last, lengths, _)| (*first, *last, *lengths.start(), *lengths.end()))
+        .collect();
+    expected.sort_by_key(|(first, last, ..)| last - first);
+    assert_eq!(shared, expected, "update clients/card-ranges.json, and run `cargo xtask codegen`");
+}
+
+#[test]
+fn nodes_and_this_client_refuse_the_texts_of_the_vectors() {
+    for vector in vectors("texts") {
+        let is_refused = text(&vector, "refused_by") != "nobody";
+        assert_eq!(contains_pan(text(&vector, "text").as_bytes()), is_refused, "{vector}");
+
+        let Ok(subject) = Subject::parse(text(&vector, "text")) else { continue };
+        let refusal = Ticket::new("https://pay.example.com/shops/tea", "cards".parse().unwrap(), subject).err();
+        assert_eq!(refusal.is_some(), is_refused, "{vector}");
+        assert!(refusal.is_none_or(|error| error.to_string().contains("as in c1234")), "{vector}");
+    }
+}
+
+#[test]
+fn every_number_passes_with_the_advised_prefix() {
+    for vector in vectors("texts") {
+        let digits: String = text(&vector, "text").chars().filter(char::is_ascii_digit).collect();
+        assert!(!contains_pan(format!("c{digits}").as_bytes()), "{vector}");
+    }
 }

@@ -339,7 +339,7 @@ reasons! {
     /// A field for plain text holds a card number.
     CardInText = "CARD_IN_TEXT", InvalidArgument, "A text field, which would be stored and logged unencrypted, \
          appears to contain a card number. Nothing from the request was stored. Send card numbers only in the card \
-         number field.";
+         number field. Write any other number directly after a letter and without separators, as in c1234.";
     /// The token domain does not accept the card brand.
     CardBrand = "CARD_BRAND", InvalidArgument, "The token domain does not accept cards of this brand. List the accepted brands with `tally domain show`.";
     /// Too few tokens are left for these digits.
