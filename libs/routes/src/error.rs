@@ -1,5 +1,6 @@
 //! The errors of this crate.
 
+use tally_domain::EditionRule;
 use toml::Spanned;
 
 /// A mistake in `routes.toml` or in a template.
@@ -26,7 +27,15 @@ impl BadRoute {
 
 /// The message for something that nodes of version 0.3 refuse.
 pub(crate) fn needs_edition_four(what: &str) -> String {
-    format!("{what} requires bundle edition 4; write `edition = 4` in bundle.toml once every node supports it")
+    needs_edition(what, EditionRule::MoreRouteFeatures)
+}
+
+/// The message for something that nodes without this rule refuse.
+pub(crate) fn needs_edition(what: &str, rule: EditionRule) -> String {
+    let first = rule.since();
+    format!(
+        "{what} requires bundle edition {first}; write `edition = {first}` in bundle.toml once every node supports it"
+    )
 }
 
 /// A caller's value that does not fit the route. The error never repeats the value.

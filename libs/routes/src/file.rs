@@ -1,7 +1,7 @@
 //! Reads `routes.toml`.
 
-use crate::error::{BadRoute, needs_edition_four};
-use crate::params::{Params, ParamsToml, is_visible, read_name};
+use crate::error::{BadRoute, needs_edition};
+use crate::params::{Kind, Params, ParamsToml, is_visible, read_name};
 use crate::placeholder::Source;
 use crate::response::{FIELD_MAX_BYTES, LONG_FIELD_MAX_BYTES, ResponseField};
 use crate::route::Route;
@@ -54,6 +54,7 @@ struct RouteToml {
     response_format: Option<Format>,
     long_field: Option<LongFieldToml>,
     timeout: Option<Spanned<String>>,
+    ignores_idempotency_key: Option<bool>,
 }
 
 #[derive(serde::Deserialize)]
@@ -85,11 +86,7 @@ pub fn parse_routes<'a>(
     let mut routes: Vec<Route> = Vec::new();
     for row in &file.route {
         let route = row.read(template(row.body.get_ref()), edition)?;
-        if let Some(what) =
-            row.feature_of_edition_four(&route).filter(|_| edition.lacks(EditionRule::MoreRouteFeatures))
-        {
-            return Err(BadRoute::of(&row.name, needs_edition_four(what)));
-        }
+        row.check_edition(&route, edition)?;
         if routes.iter().any(|other| other.name == route.name) {
             return Err(BadRoute::of(&row.name, format!("route `{}` appears twice; remove one", route.name)));
         }
@@ -124,6 +121,7 @@ impl RouteToml {
             response: self.response()?,
             response_format: self.response_format.unwrap_or(Format::Json),
             timeout: self.timeout.as_ref().map_or(Ok(TIMEOUT_DEFAULT), timeout)?,
+            ignores_idempotency_key: self.ignores_idempotency_key.unwrap_or(false),
         };
         // An unused amount would be counted by limits while the processor charges another one.
         let in_body = route.template.placeholders.iter().filter_map(|place| place.source.param());
@@ -133,6 +131,21 @@ impl RouteToml {
             return Err(BadRoute::of(name, format!("{message}; add it, or remove the parameter")));
         }
         Ok(route)
+    }
+
+    fn check_edition(&self, route: &Route, edition: Edition) -> Result<(), BadRoute> {
+        let has_hint = route.params.others.values().any(Kind::is_hint);
+        let features = [
+            (EditionRule::MoreParameterTypes, has_hint.then_some("the type `hint`")),
+            (EditionRule::RoutesWithoutIdempotency, self.ignores_idempotency_key.map(|_| "`ignores_idempotency_key`")),
+            (EditionRule::MoreRouteFeatures, self.feature_of_edition_four(route)),
+        ];
+        for (rule, used) in features {
+            if let Some(what) = used.filter(|_| edition.lacks(rule)) {
+                return Err(BadRoute::of(&self.name, needs_edition(what, rule)));
+            }
+        }
+        Ok(())
     }
 
     /// Looks at what is written, because nodes of version 0.3 also refuse a setting that only repeats its default.

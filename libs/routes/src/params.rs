@@ -32,6 +32,9 @@ pub(crate) type ParamsToml = BTreeMap<Spanned<String>, Spanned<Value>>;
 pub(crate) enum Kind {
     /// Text of this many characters.
     Text(RangeInclusive<usize>),
+    /// Text about the customer that the caller cannot choose, such as an IP address. If it looks like a card number, the
+    /// request is sent without it: a refusal would turn that customer away at every attempt.
+    Hint(RangeInclusive<usize>),
     Integer,
     Boolean,
     OneOf(Vec<String>),
@@ -107,8 +110,7 @@ impl Params {
 
 impl Kind {
     fn read(given: &Spanned<Value>) -> Result<Self, BadRoute> {
-        let length = |text: &str| {
-            let range = text.strip_prefix("text:")?;
+        let length = |range: &str| {
             let (min, max) = range.split_once('-').unwrap_or(("1", range));
             let [min, max] = [min, max].map(|n| n.parse::<usize>().ok().filter(|n| (1..=TEXT_MAX_CHARS).contains(n)));
             Some(min?..=max?).filter(|range| !range.is_empty())
@@ -116,15 +118,27 @@ impl Kind {
         let kind = match given.get_ref().as_str() {
             Some("integer") => Some(Self::Integer),
             Some("boolean") => Some(Self::Boolean),
-            Some(text) => length(text).map(Self::Text),
+            Some(text) => match text.split_once(':') {
+                Some(("text", range)) => length(range).map(Self::Text),
+                Some(("hint", range)) => length(range).map(Self::Hint),
+                _ => None,
+            },
             None => texts(given.get_ref()).map(Self::OneOf),
         };
         let types = format!(
-            "a parameter's type is \"text:N\" or \"text:M-N\" with lengths from 1 to {TEXT_MAX_CHARS}, \"integer\", \
-             \"boolean\", or a list of texts such as [\"automatic\", \"manual\"]; only the parameter `amount` has the \
-             type \"amount\""
+            "a parameter's type is \"text:N\", \"text:M-N\" or \"hint:N\" with lengths from 1 to {TEXT_MAX_CHARS}, \
+             \"integer\", \"boolean\", or a list of texts such as [\"automatic\", \"manual\"]; only the parameter \
+             `amount` has the type \"amount\""
         );
         kind.ok_or_else(|| BadRoute::of(given, types))
+    }
+
+    pub(crate) fn is_free_text(&self) -> bool {
+        matches!(self, Self::Text(_) | Self::Hint(_))
+    }
+
+    pub(crate) fn is_hint(&self) -> bool {
+        matches!(self, Self::Hint(_))
     }
 
     fn problem(&self, value: &str) -> Option<String> {
@@ -135,10 +149,15 @@ impl Kind {
             Self::Integer if !is_integer(value) || value.trim_start_matches('-').len() > INTEGER_MAX_DIGITS => {
                 format!("must be a whole number of at most {INTEGER_MAX_DIGITS} digits, without leading zeros")
             }
-            Self::Text(length) if !length.contains(&value.chars().count()) => {
+            Self::Text(length) | Self::Hint(length) if !length.contains(&value.chars().count()) => {
                 format!("must have {} to {} characters", length.start(), length.end())
             }
             _ if value.contains(is_control) => "must not contain control characters or line breaks".into(),
+            // `Placeholder::fill` keeps a card number in a hint out of the request.
+            Self::Hint(_) => return None,
+            Self::Text(_) if has_card_number(value) => {
+                "must not contain a card number; if this is another number, put a letter directly before it".into()
+            }
             _ if has_card_number(value) => "must not contain a card number".into(),
             _ => return None,
         })
@@ -187,6 +206,7 @@ impl fmt::Display for Params {
         self.others.iter().try_for_each(|(name, kind)| match kind {
             Kind::Text(length) if *length.start() == 1 => write!(f, "\nparameter {name}: text:{}", length.end()),
             Kind::Text(length) => write!(f, "\nparameter {name}: text:{}-{}", length.start(), length.end()),
+            Kind::Hint(length) => write!(f, "\nparameter {name}: hint:{}-{}", length.start(), length.end()),
             Kind::Integer => write!(f, "\nparameter {name}: integer"),
             Kind::Boolean => write!(f, "\nparameter {name}: boolean"),
             Kind::OneOf(all) => write!(f, "\nparameter {name}: {}", Value::from(all.clone())),

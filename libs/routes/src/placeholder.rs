@@ -1,6 +1,7 @@
 //! Placeholders, such as `{{card.number}}`, and the values that replace them.
 
 use crate::call::{CallValues, CardData};
+use crate::digits::{has_both_ends, has_card_number};
 use crate::error::{BadValue, RenderError, needs_edition_four};
 use crate::params::{AMOUNT, CURRENCY, IDEMPOTENCY_KEY, Kind, Params};
 use std::borrow::Cow;
@@ -9,6 +10,9 @@ use tally_domain::{Edition, EditionRule};
 
 const NOT_WHOLE: &str = "a placeholder must be a whole value, such as `{{card.number}}`, with no other text; if this \
                          is fixed text, write it as `{{'TEXT'}}`";
+
+/// Replaces a hint that looks like a card number, where the template does not let it be omitted.
+const UNKNOWN_HINT: &str = "unknown";
 
 /// A place in a template that is filled for each request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -130,6 +134,7 @@ impl Placeholder {
     ) -> Result<Option<Filling<'a>>, RenderError> {
         let borrowed = |text: &'a str| Cow::Borrowed(text.as_bytes());
         let owned = |text: String| Cow::Owned(text.into_bytes());
+        let looks_like_card = |text: &String| has_card_number(text) || has_both_ends(text.as_bytes(), card.number);
         let bytes = match &self.source {
             Source::Number => Some(Cow::Borrowed(card.number)),
             Source::Cvv => card.cvv.map(Cow::Borrowed),
@@ -146,6 +151,9 @@ impl Placeholder {
             Source::IdempotencyKey => Some(borrowed(call.idempotency_key)),
             Source::Secret => call.secret.map(Cow::Borrowed),
             Source::Quoted(text) => Some(owned(text.clone())),
+            Source::Param(name, Kind::Hint(_)) if call.values.get(name).is_some_and(looks_like_card) => {
+                (!self.is_optional).then(|| borrowed(UNKNOWN_HINT))
+            }
             Source::Param(name, _) => call.values.get(name).map(|value| borrowed(value)),
         };
         match (bytes, &self.source) {
@@ -169,7 +177,10 @@ impl Source {
 
     /// Whether a client or a cardholder can choose the text.
     pub(crate) fn is_free_text(&self) -> bool {
-        matches!(self, Self::Param(_, Kind::Text(_)) | Self::Holder | Self::TransactionId | Self::TransactionLinkId)
+        match self {
+            Self::Param(_, kind) => kind.is_free_text(),
+            _ => matches!(self, Self::Holder | Self::TransactionId | Self::TransactionLinkId),
+        }
     }
 
     /// The entry of `params` that this reads.

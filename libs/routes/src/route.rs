@@ -32,6 +32,7 @@ pub struct Route {
     pub(crate) response: Vec<ResponseField>,
     pub(crate) response_format: Format,
     pub(crate) timeout: Duration,
+    pub(crate) ignores_idempotency_key: bool,
 }
 
 impl Route {
@@ -73,6 +74,11 @@ impl Route {
     /// How long the node waits for the response.
     pub fn timeout(&self) -> Duration {
         self.timeout
+    }
+
+    /// Whether the admins have declared that the processor carries out a repeated request again.
+    pub fn ignores_idempotency_key(&self) -> bool {
+        self.ignores_idempotency_key
     }
 
     /// The currencies in which the route can charge. Empty if it has no amount.
@@ -154,7 +160,7 @@ impl Route {
     /// # Errors
     /// [`BadValue`].
     pub fn check_no_free_url(&self, values: &BTreeMap<String, String>) -> Result<(), BadValue> {
-        let is_free = |name: &str| matches!(self.params.others.get(name), Some(Kind::Text(_)));
+        let is_free = |name: &str| self.params.others.get(name).is_some_and(Kind::is_free_text);
         let url = values.iter().find(|(name, value)| is_free(name) && is_url(value));
         url.map_or(Ok(()), |(name, _)| Err(BadValue::new(name, "must not be a URL, unless the route lists it")))
     }
@@ -166,7 +172,9 @@ impl Route {
     pub fn render(&self, card: &CardData<'_>, call: &CallValues<'_>) -> Result<RenderedRequest, RenderError> {
         self.check_amount(call.amount)?;
         self.check_values(call.values)?;
-        if let Some((name, _)) = call.values.iter().find(|(_, value)| has_both_ends(value.as_bytes(), card.number)) {
+        let is_hint = |name: &str| self.params.others.get(name).is_some_and(Kind::is_hint);
+        let mut always_sent = call.values.iter().filter(|(name, _)| !is_hint(name));
+        if let Some((name, _)) = always_sent.find(|(_, value)| has_both_ends(value.as_bytes(), card.number)) {
             return Err(BadValue::new(name, "must not contain the card's first six and last four digits").into());
         }
         let fill = |text: &str| match inside_braces(text) {
@@ -198,8 +206,12 @@ impl fmt::Display for Route {
             response,
             response_format,
             timeout,
+            ignores_idempotency_key,
         } = self;
         write!(f, "POST {url}\ntoken domain {domain}, processor {processor}, timeout {}s", timeout.as_secs())?;
+        if *ignores_idempotency_key {
+            f.write_str("\nthe processor ignores idempotency keys, so `repeats` is refused")?;
+        }
         headers.iter().try_for_each(|(name, value)| write!(f, "\nheader {name}: {value}"))?;
         write!(f, "{params}\nbody as {content_type}: {template}")?;
         if *response_format == Format::Form {

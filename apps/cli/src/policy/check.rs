@@ -77,7 +77,10 @@ pub fn summary_lines(bundle: &Bundle) -> Vec<String> {
     lines.extend(summary.permits.iter().map(|id| field("permit", id)));
     lines.extend(summary.forbids.iter().map(|id| field("forbid", id)));
     lines.extend(summary.limits.iter().map(|id| field("limit", id)));
-    lines.extend(bundle.routes().map(|route| field("route", format!("{}, to {}", route.name(), route.url()))));
+    lines.extend(bundle.routes().map(|route| {
+        let note = if route.ignores_idempotency_key() { ", which ignores idempotency keys" } else { "" };
+        field("route", format!("{}, to {}{note}", route.name(), route.url()))
+    }));
     lines.extend(bundle.recipients().map(|recipient| field("recipient", format!("{}, {recipient}", recipient.name))));
     lines.extend(bundle.ceremonies().map(|(key, ceremony)| field("ceremony", format!("key {key}, {ceremony}"))));
     lines.extend(summary.risk_providers.iter().map(|name| field("risk provider", name)));

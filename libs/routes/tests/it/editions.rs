@@ -1,4 +1,4 @@
-//! Edition 3 accepts and refuses exactly the routes that nodes of version 0.3 do.
+//! Editions 3 and 4 accept and refuse exactly the routes that nodes of versions 0.3 and 0.4 do.
 
 use crate::common::*;
 use std::collections::BTreeSet;
@@ -25,6 +25,18 @@ fn each_newer_feature_needs_edition_4() {
 }
 
 #[test]
+fn hints_and_ignored_idempotency_keys_need_edition_5() {
+    for (settings, template) in [
+        ("params.p = 'hint:9'", "a={{p}}"),
+        ("ignores_idempotency_key = true", "a=1"),
+        ("ignores_idempotency_key = false", "a=1"),
+    ] {
+        assert_eq!(parse(URL, settings, template).unwrap().ignores_idempotency_key(), settings.ends_with("true"));
+        assert_refused(parse_in(Edition::Four, URL, settings, template), "requires bundle edition 5");
+    }
+}
+
+#[test]
 fn only_edition_4_has_the_stricter_checks() {
     let names = ["callback", "successURL2", "url_ok", "redirect_uris", "returnTo", "cancelLink", "urls[ok]", "origin"];
     let nested = r#"{"links": [{"ok": "{{card.holder}}"}]}"#.to_owned();
@@ -44,6 +56,8 @@ fn the_digest_covers_each_newer_setting() {
     let settings = [
         "params.p = 'text:9'",
         "params.p = 'text:2-9'",
+        "params.p = 'hint:9'",
+        "params.p = 'text:9'\nignores_idempotency_key = true",
         "params.p = 'text:9'\nresponse_format = 'form'",
         "params.p = 'text:9'\nheaders.Content-Type = 'text/json'",
         "params.p = 'text:9'\nlong_field = { name = 'a', max_bytes = 4096 }",

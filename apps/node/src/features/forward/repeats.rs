@@ -9,6 +9,7 @@ use crate::pipeline::state::Pipeline;
 use tally_domain::{Edition, EditionRule, Intent, Refusal};
 use tally_ports::store::RequestState;
 use tally_proto::v1::RepeatsCheck;
+use tally_routes::Route;
 use tally_signer::card_actions::invalid_value;
 use tally_tokenization::actions::{CardAction, ForwardCall};
 
@@ -18,8 +19,16 @@ pub(super) fn check(
     call: &ForwardCall,
     wanted: RepeatsCheck,
     edition: Edition,
+    route: &Route,
 ) -> Result<(), Refusal> {
     let Some(earlier_id) = call.repeats else { return Ok(()) };
+    // No earlier request can make this safe, so no option allows it.
+    if route.ignores_idempotency_key() {
+        let detail = "`repeats` could charge the card again, because this route's processor ignores idempotency keys. \
+                      This request was not sent. Ask the processor what became of the first one.";
+        return Err(invalid_value("repeats".into(), detail.into()));
+    }
+
     let earlier_intent = card_action_intent(ctx, &intent.tenant, earlier_id)?;
     let earlier = match earlier_intent.as_ref().and_then(CardAction::of) {
         Some(Ok(CardAction::Forward(earlier))) => Some(earlier),
