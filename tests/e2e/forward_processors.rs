@@ -39,6 +39,14 @@ const BROWSER: [(&str, &str); 9] = [
     ("shopper_email", "zoe@example.com"),
     ("shopper_ip", "192.0.2.1"),
 ];
+const ADDRESS: [(&str, &str); 5] = [
+    ("billing_street", "Rue Saint-André"),
+    ("billing_city", "Montréal"),
+    ("billing_postal_code", "H2L 3T5"),
+    ("billing_state", "QC"),
+    ("billing_country", "CA"),
+];
+const TYPED_EXPIRY: [(&str, &str); 2] = [("expiry_month", "04"), ("expiry_year", "2041")];
 
 /// localstripe accepts this card as a payment method, and declines its charges.
 const DECLINED: &str = "4000000000000341";
@@ -64,6 +72,7 @@ async fn the_example_routes_match_the_vendors_sdks_and_processors_are_reloaded()
     compare_with_the_sdks(&client, &processor).await;
     read_responses(&client, &processor).await;
     refuse_a_repeat_charge_without_a_valid_shopper(&client, &processor).await;
+    refuse_repeats_where_keys_are_ignored(&client, &processor).await;
     processor.set(Behavior::Relay(mock.port));
     let created = send(&client, with_new_card(&client, "stripe-payment-method", NUMBER, "2040-03").await).await;
     assert!(created.status == 200 && created.fields["id"].starts_with("pm_"), "{created:?}");
@@ -163,12 +172,14 @@ async fn compare_with_the_sdks(client: &Client, processor: &TestProcessor) {
 async fn example_forward(client: &Client, route: &str) -> Forward {
     let forward = with_new_card(client, route, NUMBER, "2040-03").await;
     match route {
-        "stripe-pay" => payment(forward).value("off_session", "false"),
-        "stripe-pay-3ds" => payment(forward).value("future_usage", "off_session"),
-        "stripe-pay-saved" | "adyen-pay" => payment(forward),
-        "adyen-pay-3ds" => {
-            BROWSER.into_iter().fold(payment(forward), |forward, (name, text)| forward.value(name, text))
-        }
+        "stripe-pay" => with(payment(forward), &[&ADDRESS]).value("off_session", "false"),
+        "stripe-pay-3ds" => with(payment(forward), &[&TYPED_EXPIRY, &ADDRESS]).value("future_usage", "off_session"),
+        "stripe-pay-3ds-no-cvv" => with(payment(forward), &[&TYPED_EXPIRY]).value("future_usage", "off_session"),
+        "stripe-setup-3ds" => with(forward, &[&TYPED_EXPIRY, &ADDRESS]).value("reference", REFERENCE),
+        "stripe-pay-saved" => with(payment(forward), &[&ADDRESS]),
+        "adyen-pay" => with(payment(forward), &[&ADDRESS]).value("billing_house", "7"),
+        "adyen-pay-3ds" => with(payment(forward), &[&TYPED_EXPIRY, &BROWSER, &ADDRESS]).value("billing_house", "7"),
+        "adyen-pay-3ds-no-cvv" => with(payment(forward), &[&TYPED_EXPIRY, &BROWSER]),
         "adyen-pay-saved" => payment(forward).value("model", "Subscription").value("shopper", "customer-7"),
         "authorize-net-pay" => {
             forward.amount(CardAmount::new(1255, Currency::parse("USD").unwrap()).unwrap()).value("reference", INVOICE)
@@ -198,6 +209,20 @@ async fn refuse_a_repeat_charge_without_a_valid_shopper(client: &Client, process
         assert!(format!("{error:?}").contains("shopper"), "{error:?}");
     }
     assert_eq!(processor.count(), count);
+}
+
+async fn refuse_repeats_where_keys_are_ignored(client: &Client, processor: &TestProcessor) {
+    let forward = example_forward(client, "authorize-net-pay").await;
+    let first = client.sign_forward(forward.clone()).unwrap();
+    let response = client.forward(&first).await.unwrap();
+    let count = processor.count();
+
+    let repeat = forward.repeats(first.intent().request_id());
+    for repeat in [repeat.clone(), repeat.skip_repeats_check()] {
+        let error = client.forward(&client.sign_forward(repeat).unwrap()).await.unwrap_err();
+        assert!(format!("{error:?}").contains("ignores idempotency keys"), "{error:?}");
+    }
+    assert_eq!((client.forward(&first).await.unwrap(), processor.count()), (response, count));
 }
 
 /// localstripe cannot charge a card in one call. The route creates a payment method, which the shop then charges.
@@ -264,6 +289,10 @@ async fn with_new_card(client: &Client, route: &str, number: &str, expiry: &str)
 
 fn payment(forward: Forward) -> Forward {
     forward.amount(CardAmount::new(1250, Currency::parse("EUR").unwrap()).unwrap()).value("reference", REFERENCE)
+}
+
+fn with(forward: Forward, values: &[&[(&str, &str)]]) -> Forward {
+    values.concat().into_iter().fold(forward, |forward, (name, text)| forward.value(name, text))
 }
 
 async fn send(client: &Client, forward: Forward) -> Forwarded {

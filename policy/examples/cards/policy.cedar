@@ -23,6 +23,11 @@ when { context.forward.amount.lessThanOrEqual(decimal("500")) };
 permit (principal == Client::"shop", action == Action::"forward", resource == Domain::"cards")
 when { ["stripe-pay-saved", "adyen-pay-saved"].contains(context.forward.route) };
 
+@id("check-at-stripe")
+@description("The shop saves a card without charging it. No amount limit covers the later charges of a payment method.")
+permit (principal == Client::"shop", action == Action::"forward", resource == Domain::"cards")
+when { context.forward.route == "stripe-setup-3ds" };
+
 @id("copy-to-stripe")
 @description("No amount limit covers the later charges of a payment method. Delete this rule if stripe-pay suffices.")
 permit (principal == Client::"shop", action == Action::"forward", resource == Domain::"cards")

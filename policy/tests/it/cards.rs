@@ -30,13 +30,16 @@ fn cards() -> Files {
         "routes.toml",
         "routes/adyen-pay.json",
         "routes/adyen-pay-3ds.json",
+        "routes/adyen-pay-3ds-no-cvv.json",
         "routes/adyen-pay-saved.json",
         "routes/authorize-net-pay.json",
         "routes/braintree-payment-method.json",
         "routes/stripe-pay.form",
         "routes/stripe-pay-3ds.form",
+        "routes/stripe-pay-3ds-no-cvv.form",
         "routes/stripe-pay-saved.form",
         "routes/stripe-payment-method.form",
+        "routes/stripe-setup-3ds.form",
         "tests/cards.case.toml"
     ))
 }
@@ -75,9 +78,21 @@ fn the_example_passes_its_cases_without_warnings() {
     let bundle = bundle(&cards());
     assert_eq!(bundle.warnings(), []);
     let cases = Case::load_all(&bundle, &cards()).unwrap();
-    assert_eq!(cases.len(), 20);
+    assert_eq!(cases.len(), 23);
     for report in cases.iter().map(|case| case.run(&bundle)) {
         assert_eq!(report.mismatch, None, "{}: {}", report.name, report.actual);
+    }
+}
+
+#[test]
+fn the_checkout_routes_need_the_cvv_and_their_twins_differ_only_in_that() {
+    let bundle = bundle(&cards());
+    let route = |name: &str| bundle.route(&RouteName::parse(name).unwrap()).unwrap();
+    assert!(route("stripe-setup-3ds").needs_cvv());
+    for name in ["stripe-pay-3ds", "adyen-pay-3ds"] {
+        assert!(route(name).needs_cvv());
+        let twin = route(&format!("{name}-no-cvv"));
+        assert_eq!(twin.to_string(), route(name).to_string().replace("card.cvv", "card.cvv?"));
     }
 }
 
@@ -253,6 +268,8 @@ fn only_removing_a_destination_is_restrictive() {
         (PAY, "confirm=true", "confirm=false"),
         ("routes.toml", "2024-06-20", "2024-04-10"),
         ("routes.toml", "text:80", "text:79"),
+        ("routes.toml", "ignores_idempotency_key = true", ""),
+        ("routes.toml", "hint:45", "text:45"),
         ("routes.toml", "processor = \"stripe\"", "processor = \"adyen\""),
         ("recipients.toml", "domain = \"cards\"", "domain = \"other\""),
     ] {
@@ -279,7 +296,6 @@ fn a_split_removes_destinations_before_the_time_lock() {
 #[test]
 fn a_limit_in_one_currency_counts_forwards_in_all_currencies() {
     let mut files = edited("prices.toml", "", "currency = 'USD'\nas_of = '2026-11-01'\nprices.EUR = '1.08'");
-    files.insert("bundle.toml".into(), "version = 1\nedition = 4\n".into());
     let limit = crate::common::exchange::limit("total", "action = 'forward'\ncurrency = 'USD'\nmax = '100'");
     files.insert("limits.toml".into(), limit.into());
     let bundle = bundle(&files);
@@ -293,6 +309,7 @@ fn a_limit_in_one_currency_counts_forwards_in_all_currencies() {
 #[test]
 fn forward_has_the_value_of_its_amount() {
     let mut files = crate::values::priced(cards(), "EUR = '1.08'");
+    files.insert("bundle.toml".into(), cards()["bundle.toml"].clone());
     let policy = r#"@id("exact") permit (principal, action == Action::"forward", resource)
         when { context.value.amount == decimal("13.5") };"#;
     files.insert("policy.cedar".into(), policy.into());

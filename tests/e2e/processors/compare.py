@@ -35,6 +35,7 @@ TRANSACTION_ID = "MCC123456789012"
 TRANSACTION_LINK_ID = "e7R9d3L2-Q9vS6pP1_WzEh"
 TRANSACTION_KEY = "testTransaction0"
 INVOICE = '<7> & "8"'
+STREET = "Rue Saint-André"
 USER_AGENT = "Mozilla/5.0 (Windows NT 10.0; Win64; x64) AppleWebKit/537.36 Chrome/131.0.6778.204 Safari/537.36"
 
 # The other headers only describe the client.
@@ -73,29 +74,38 @@ def stripe_calls(url: str) -> dict[str, Callable[[str], object]]:
     api = stripe.StripeClient(SECRET, base_addresses={"api": url}, stripe_version="2024-06-20").v1
     card = {"number": NUMBER, "exp_month": 3, "exp_year": 2040}
     method = {"type": "card", "card": card | {"cvc": CVV}, "billing_details": {"name": HOLDER}}
+    address = {"line1": STREET, "city": "Montréal", "postal_code": "H2L 3T5", "state": "QC", "country": "CA"}
+    billed = {"billing_details": {"name": HOLDER, "address": address}}
+    typed = {"card": card | {"cvc": CVV, "exp_month": "04", "exp_year": "2041"}}
     common = {
         "amount": 1250,
         "currency": "eur",
         "confirm": True,
         "metadata": {"reference": REFERENCE},
         "payment_method_types": ["card"],
-        "payment_method_data": method,
+        "payment_method_data": method | billed,
     }
     plain = common | {"error_on_requires_action": True, "off_session": False}
     challenged = common | {
         "return_url": "https://shop.example/return",
         "setup_future_usage": "off_session",
         "expand": ["latest_charge"],
+        "payment_method_data": method | billed | typed,
     }
+    unbilled = challenged | {"payment_method_data": method | typed}
+    shared = ("confirm", "return_url", "metadata", "payment_method_types", "payment_method_data")
+    setup = {name: challenged[name] for name in shared} | {"usage": "off_session"}
     later = plain | {
         "off_session": True,
-        "payment_method_data": method | {"card": card},
+        "payment_method_data": method | billed | {"card": card},
         "payment_method_options": {"card": {"mit_exemption": {"network_transaction_id": TRANSACTION_ID}}},
     }
     newer = {"stripe_version": "2026-06-24.dahlia"}
     return {
         "stripe-pay": lambda key: api.payment_intents.create(plain, {"idempotency_key": key}),
         "stripe-pay-3ds": lambda key: api.payment_intents.create(challenged, newer | {"idempotency_key": key}),
+        "stripe-pay-3ds-no-cvv": lambda key: api.payment_intents.create(unbilled, newer | {"idempotency_key": key}),
+        "stripe-setup-3ds": lambda key: api.setup_intents.create(setup, newer | {"idempotency_key": key}),
         "stripe-pay-saved": lambda key: api.payment_intents.create(later, newer | {"idempotency_key": key}),
         "stripe-payment-method": lambda key: api.payment_methods.create(method, {"idempotency_key": key}),
     }
@@ -120,6 +130,9 @@ def adyen_calls(url: str) -> dict[str, Callable[[str], object]]:
         "recurringProcessingModel": "Subscription",
     }
     challenged = first | {
+        "paymentMethod": card | {"cvc": CVV, "expiryMonth": "04", "expiryYear": "2041"},
+        "redirectToIssuerMethod": "GET",
+        "redirectFromIssuerMethod": "GET",
         "channel": "Web",
         "origin": "https://shop.example",
         "authenticationData": {"threeDSRequestData": {"nativeThreeDS": "disabled"}},
@@ -136,9 +149,12 @@ def adyen_calls(url: str) -> dict[str, Callable[[str], object]]:
             "javaEnabled": False,
         },
     }
+    town = {"city": "Montréal", "postalCode": "H2L 3T5", "stateOrProvince": "QC", "country": "CA"}
+    billed = {"billingAddress": {"street": STREET, "houseNumberOrName": "7"} | town}
     return {
-        "adyen-pay": lambda key: api.payments(first, key),
-        "adyen-pay-3ds": lambda key: api.payments(challenged, key),
+        "adyen-pay": lambda key: api.payments(first | billed, key),
+        "adyen-pay-3ds": lambda key: api.payments(challenged | billed, key),
+        "adyen-pay-3ds-no-cvv": lambda key: api.payments(challenged, key),
         "adyen-pay-saved": lambda key: api.payments(later, key),
     }
 

@@ -3,6 +3,7 @@
 
 mod common;
 mod editions;
+mod false_alarms;
 mod files;
 mod leaks;
 mod long_fields;
