@@ -1,6 +1,8 @@
 //! Expired and suspended card tokens. Also checks that a search writes as many audit log entries for a hit as for a
 //! miss. Tenant isolation is tested in `tenants.rs`.
 
+mod erasure;
+
 use crate::harness::cards::*;
 use crate::harness::cluster::Cluster;
 use crate::harness::requests::*;

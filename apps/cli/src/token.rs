@@ -7,6 +7,7 @@
 mod details;
 mod export;
 mod forward;
+mod purge;
 mod update;
 
 use crate::domain::with_verdict;
@@ -47,6 +48,8 @@ pub enum Token {
     Resume(TokenArgs),
     /// Delete the card number of one token, or all card numbers of a subject (cardholder).
     Delete(Delete),
+    /// Delete all card tokens that have outlived their domain's --lifetime. Without --yes, only count them.
+    Purge(purge::Purge),
     /// Tokenize the cards in a CSV, NDJSON or Stripe export file, which may be encrypted with OpenPGP.
     ///
     /// To resume an interrupted import, run the same command again.
@@ -189,6 +192,7 @@ impl Token {
             Self::Suspend(suspend) => suspend.set_suspended(&client, &store, true).await,
             Self::Resume(resume) => resume.set_suspended(&client, &store, false).await,
             Self::Delete(delete) => delete.run(&client, &store).await,
+            Self::Purge(purge) => purge.run(&client).await,
             Self::Import(import) => import.run(profile).await,
             Self::Export(export) => export.run(&client, &store).await,
             Self::Recipient(recipient) => recipient.run(),

@@ -52,6 +52,7 @@ mod params;
 mod policy;
 mod profile;
 mod proofs;
+pub mod purge;
 mod renamed;
 mod response;
 mod retry;

@@ -296,6 +296,7 @@ impl Client {
             intent: Some(intent.to_wire()),
             salt: bound_subject.map(|bound_subject| bound_subject.salt.to_vec()).unwrap_or_default(),
             subject: bound_subject.map(BoundCard::subject).unwrap_or_default(),
+            purge: None,
         };
         let send = |c, r: v1::DeleteTokenRequest| async move { TokenServiceClient::new(c).delete_token(r).await };
         self.call_home(&intent.intent().key, CALL, request, send, deleted).await

@@ -236,6 +236,11 @@ pub fn values_commitment(
     values.iter().fold(hash, |hash, (name, value)| hash.field(name.as_bytes()).field(value.as_bytes())).finish()
 }
 
+/// Binds a deletion's intent to one batch of expired card tokens, in place of a subject.
+pub fn purge_commitment(after: &str, dry_run: bool) -> Digest {
+    TaggedHash::new("tally/v1/purge").field(after.as_bytes()).field(&[u8::from(dry_run)]).finish()
+}
+
 /// The idempotency key that a processor receives for a request: its ID, written as a UUID.
 pub fn idempotency_key(request: RequestId) -> String {
     let mut key = request.to_string();

@@ -166,6 +166,10 @@ impl Vault for SqliteStore {
         read::tokens_of_card(&self.reader(), domain, fingerprint, subject, limit)
     }
 
+    fn has_fingerprint(&self, domain: &TokenDomain, token: &CardToken) -> Result<bool, StoreError> {
+        self.look_up(|c| read::has_fingerprint(c, domain, token))
+    }
+
     fn rotation(&self, domain: &TokenDomain, kind: RotationKind) -> Result<Option<RotationRow>, StoreError> {
         read::rotation(&self.reader(), domain, kind)
     }

@@ -11,6 +11,8 @@ pub mod issue;
 pub mod list;
 mod locked;
 mod maintain;
+mod purge;
+mod reindex;
 mod rows;
 pub mod state;
 pub mod stream;

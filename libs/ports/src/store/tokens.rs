@@ -226,6 +226,16 @@ pub enum KeyWrite {
         /// Token and fingerprint.
         rows: Vec<(CardToken, Fingerprint)>,
     },
+    /// Gives fingerprints to a card token that has a card but none, without making it reusable. Skips any other token.
+    /// Fails with [`TokenConflict::Keys`] if the index keys have changed.
+    Reindex {
+        /// The token domain.
+        domain: TokenDomain,
+        /// The card token.
+        token: CardToken,
+        /// Its fingerprint under the current index key, and then under the one being backfilled.
+        fingerprints: Vec<(IndexKeyNumber, Fingerprint)>,
+    },
     /// Makes the backfilled index key current and marks the old one as previous. Fails with [`VaultConflict::Cursor`]
     /// if the rotation has not finished, and with [`VaultConflict::Needed`] if a card token lacks a fingerprint.
     SwitchIndexKey {

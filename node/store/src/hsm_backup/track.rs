@@ -56,7 +56,10 @@ fn record_vault_write(c: &Connection, write: &VaultWrite) -> Result<(), StoreErr
             if buckets.is_empty() { Ok(()) } else { rows_changed(c, domain, buckets) }
         }
         VaultWrite::Update { domain, row, .. } => rows_changed(c, domain, [token(&row.token)]),
-        VaultWrite::Suspend { domain, token: card_token, .. } => rows_changed(c, domain, [token(card_token)]),
+        VaultWrite::Suspend { domain, token: card_token, .. }
+        | VaultWrite::Key(KeyWrite::Reindex { domain, token: card_token, .. }) => {
+            rows_changed(c, domain, [token(card_token)])
+        }
         VaultWrite::Shred { domain, tokens } => rows_changed(c, domain, tokens.iter().map(token)),
         VaultWrite::Key(KeyWrite::Reseal { domain, rows }) => {
             rows_changed(c, domain, rows.iter().map(|row| token(&row.token)))

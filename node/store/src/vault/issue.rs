@@ -3,12 +3,12 @@
 //!
 //! A fingerprint is an HMAC of a card number under the token domain's index key, and is used to find the card's tokens.
 //! Its `scope` column is the subject's ID if the domain reuses card tokens per subject, and 0 otherwise. Its `draw`
-//! column numbers the tokens of one card in a domain that does not reuse them, and is 0 otherwise. A bucket here counts
+//! column numbers the tokens of one card in a scope. A domain that reuses tokens reuses number 0. A bucket here counts
 //! the card tokens that preserve the same digits of their card numbers. It is unrelated to limit buckets. In the SQL, a
 //! key's `state` is 1 (filling: a new index key whose fingerprints are still being computed), 2 (current), 3 (previous)
 //! or 4 (destroyed).
 
-use super::{Domain, active_domain};
+use super::{Domain, active_domain, live_domain};
 use crate::hsm_backup::track;
 use crate::sql::{all, column, first, run};
 use rusqlite::{Connection, params};
@@ -44,9 +44,13 @@ pub fn put(c: &Connection, domain: &TokenDomain, new: &[NewToken], at: UnixMilli
 
 fn context(c: &Connection, domain: Domain, at: UnixMillis) -> Result<IssueContext, StoreError> {
     let data_key = super::keys::current_data_key(c, domain.id)?;
-    let sql = "SELECT number FROM index_key WHERE domain = ?1 AND state IN (1, 2) ORDER BY state DESC";
-    let index_keys = all(c, sql, [domain.id], |row| column(row, 0).map(IndexKeyNumber))?;
+    let index_keys = live_index_keys(c, domain.id)?;
     Ok(IssueContext { domain, data_key, index_keys, at })
+}
+
+fn live_index_keys(c: &Connection, domain: i64) -> Result<Vec<IndexKeyNumber>, StoreError> {
+    let sql = "SELECT number FROM index_key WHERE domain = ?1 AND state IN (1, 2) ORDER BY state DESC";
+    all(c, sql, [domain], |row| column(row, 0).map(IndexKeyNumber))
 }
 
 fn put_one(
@@ -66,7 +70,7 @@ fn put_one(
         new.fingerprints.iter().find(|(key, _)| context.index_keys.first() == Some(key)),
     ) {
         (_, None) => return Ok(Err(TokenConflict::Keys)),
-        (Reuse::Random, Some(fingerprint)) => next_token_sequence(c, context.domain.id, *fingerprint)?,
+        (Reuse::Random, Some(fingerprint)) => next_token_sequence(c, context.domain.id, *fingerprint, scope)?,
         (Reuse::PerDomain | Reuse::PerSubject, Some(fingerprint)) => {
             if let Some(token) = existing_token(c, context, *fingerprint, scope)? {
                 return Ok(Err(TokenConflict::Fingerprint(token)));
@@ -80,16 +84,45 @@ fn put_one(
     if !take_bucket_slot(c, context.domain.id, new)? {
         return Ok(Err(TokenConflict::BucketFull));
     }
-    for (key, fingerprint) in &new.fingerprints {
-        let sql = "INSERT INTO fingerprint (domain, token, index_key, fingerprint, scope, draw)
-                   VALUES (?1, ?2, ?3, ?4, ?5, ?6)";
-        run(c, sql, params![context.domain.id, new.token.as_str(), key.0, fingerprint.0, scope, sequence])?;
-    }
-    Ok(Ok(()))
+    insert_fingerprints(c, context.domain.id, &new.token, &new.fingerprints, scope, sequence).map(Ok)
 }
 
-/// Returns the card token that the card number has in this scope. An expired one loses its fingerprints, so it stays
-/// stored but can no longer be found.
+pub fn reindex(
+    c: &Connection,
+    domain: &TokenDomain,
+    token: &CardToken,
+    fingerprints: &[(IndexKeyNumber, Fingerprint)],
+) -> Result<(), StoreError> {
+    let Domain { id, reuse, .. } = live_domain(c, domain)?;
+    let has_live_keys = fingerprints.iter().map(|(key, _)| *key).eq(live_index_keys(c, id)?);
+    let current = fingerprints.first().filter(|_| has_live_keys).ok_or(VaultConflict::Token(TokenConflict::Keys))?;
+
+    let sql = "SELECT ifnull(subject, 0) FROM token WHERE domain = ?1 AND token = ?2 AND sealed IS NOT NULL
+               AND NOT EXISTS (SELECT 1 FROM fingerprint WHERE domain = ?1 AND token = ?2)";
+    let Some(subject) = first(c, sql, params![id, token.as_str()], |row| column::<i64>(row, 0))? else { return Ok(()) };
+    let scope = if reuse == Reuse::PerSubject { subject } else { 0 };
+    let sequence = next_token_sequence(c, id, *current, scope)?.max(1);
+    insert_fingerprints(c, id, token, fingerprints, scope, sequence)
+}
+
+fn insert_fingerprints(
+    c: &Connection,
+    domain: i64,
+    token: &CardToken,
+    fingerprints: &[(IndexKeyNumber, Fingerprint)],
+    scope: i64,
+    sequence: i64,
+) -> Result<(), StoreError> {
+    for (key, fingerprint) in fingerprints {
+        let sql = "INSERT INTO fingerprint (domain, token, index_key, fingerprint, scope, draw)
+                   VALUES (?1, ?2, ?3, ?4, ?5, ?6)";
+        run(c, sql, params![domain, token.as_str(), key.0, fingerprint.0, scope, sequence])?;
+    }
+    Ok(())
+}
+
+/// Returns the card token that the card number has in this scope. An expired one gives up number 0, so that it is no
+/// longer reused, but searches still find it.
 fn existing_token(
     c: &Connection,
     context: &IssueContext,
@@ -106,7 +139,9 @@ fn existing_token(
     })?;
     match found {
         Some((token, expires_at)) if rules::is_expired(expires_at, context.at) => {
-            run(c, "DELETE FROM fingerprint WHERE domain = ?1 AND token = ?2", params![id, token.as_str()])?;
+            let sequence = next_token_sequence(c, id, (key, fingerprint), scope)?;
+            let sql = "UPDATE fingerprint SET draw = ?3 WHERE domain = ?1 AND token = ?2";
+            run(c, sql, params![id, token.as_str(), sequence])?;
             track::token_changed(c, id, &token)?;
             Ok(None)
         }
@@ -119,10 +154,11 @@ fn next_token_sequence(
     c: &Connection,
     domain: i64,
     (key, fingerprint): (IndexKeyNumber, Fingerprint),
+    scope: i64,
 ) -> Result<i64, StoreError> {
     let sql =
-        "SELECT MAX(draw) FROM fingerprint WHERE domain = ?1 AND index_key = ?2 AND fingerprint = ?3 AND scope = 0";
-    let last = first(c, sql, params![domain, key.0, fingerprint.0], |row| column::<Option<i64>>(row, 0))?;
+        "SELECT MAX(draw) FROM fingerprint WHERE domain = ?1 AND index_key = ?2 AND fingerprint = ?3 AND scope = ?4";
+    let last = first(c, sql, params![domain, key.0, fingerprint.0, scope], |row| column::<Option<i64>>(row, 0))?;
     Ok(last.flatten().map_or(0, |last| last.saturating_add(1)))
 }
 

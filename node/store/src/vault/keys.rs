@@ -3,7 +3,7 @@
 //! A data key encrypts card numbers, and resealing re-encrypts them under the current data key. A fingerprint is an
 //! HMAC of a card number under the token domain's index key, and is used to find the card's tokens. Its `scope` column
 //! is the subject's ID if the domain reuses card tokens per subject, and 0 otherwise. Its `draw` column numbers the
-//! tokens of one card in a domain that does not reuse them, and is 0 otherwise. In the SQL, a key's `state` is 1
+//! tokens of one card in a scope. A domain that reuses tokens reuses number 0. In the SQL, a key's `state` is 1
 //! (filling: a new index key whose fingerprints are still being computed), 2 (current), 3 (previous) or 4 (destroyed).
 
 use super::{cursors, live_domain};
@@ -29,6 +29,7 @@ pub fn apply(c: &Connection, write: &KeyWrite) -> Result<(), StoreError> {
             add_index_key(c, live_domain(c, domain)?.id, object, *shred, *at)
         }
         KeyWrite::PutFingerprints { domain, rows } => put_fingerprints(c, live_domain(c, domain)?.id, rows),
+        KeyWrite::Reindex { domain, token, fingerprints } => super::issue::reindex(c, domain, token, fingerprints),
         KeyWrite::SwitchIndexKey { domain, at } => switch_index_key(c, live_domain(c, domain)?.id, *at),
         KeyWrite::RetireIndexKey { domain, number, fingerprints_max, at } => {
             retire_index_key(c, live_domain(c, domain)?.id, *number, *fingerprints_max, *at)
@@ -135,7 +136,7 @@ fn add_index_key(
 }
 
 /// Scope and draw are copied from the fingerprint under the current key, so a unique fingerprint stays unique. A token
-/// without a fingerprint there gets none here: it was shredded, or has expired and lost its fingerprints.
+/// without a fingerprint there gets none here: it was shredded, or [`KeyWrite::Reindex`] will give it both.
 fn put_fingerprints(c: &Connection, domain: i64, rows: &[(CardToken, Fingerprint)]) -> Result<(), StoreError> {
     let (Some(current), Some(filling)) = (index_key(c, domain, 2)?, index_key(c, domain, 1)?) else {
         return Err(VaultConflict::Key.into());

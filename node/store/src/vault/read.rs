@@ -115,6 +115,12 @@ pub fn tokens_of_card(
     all(c, SELECT_TOKENS_BY_CARD, row, |row| name(row, 0))
 }
 
+pub fn has_fingerprint(c: &Connection, domain: &TokenDomain, token: &CardToken) -> Result<bool, StoreError> {
+    let sql = "SELECT 1 FROM token_domain d JOIN fingerprint f ON f.domain = d.id
+               WHERE d.tenant = ?1 AND d.name = ?2 AND f.token = ?3";
+    Ok(first(c, sql, params![domain.tenant.as_str(), domain.name.as_str(), token.as_str()], |_| Ok(()))?.is_some())
+}
+
 pub fn rotation(c: &Connection, domain: &TokenDomain, kind: RotationKind) -> Result<Option<RotationRow>, StoreError> {
     let sql =
         "SELECT r.target, r.state, r.after, r.done, r.updated_at, r.shred FROM rotation r JOIN token_domain d ON d.id = r.domain

@@ -306,12 +306,7 @@ impl TokenApi {
         &self,
         request: Request<v1::DeleteTokenRequest>,
     ) -> Result<Response<v1::DeleteTokenResponse>, Status> {
-        decode_response(
-            &self
-                .call(request, Action::DeleteToken, |r| AttachedCard::new(r.salt, Vec::new(), r.subject))
-                .await?
-                .message,
-        )
+        decode_response(&self.call(request, Action::DeleteToken, AttachedCard::to_delete).await?.message)
     }
 
     async fn batch_tokenize(

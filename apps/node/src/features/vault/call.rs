@@ -9,6 +9,7 @@ use crate::clock::now;
 use crate::features::hsm_backup;
 use crate::features::vault::cvvs::ReservedCvv;
 use crate::features::vault::issue::{Card, card, subject};
+use crate::features::vault::purge::Purge;
 use crate::features::vault::state::LoadedDomain;
 use crate::features::vault::{self, VaultContext, details};
 use crate::pipeline::{self, Admitted, Call, LogPermit, RunningRequest, Work};
@@ -38,6 +39,8 @@ pub struct AttachedCard {
     subject: String,
     /// The details of a card that is to be stored.
     details: Option<CardDetails>,
+    /// The expired card tokens that a deletion selects in place of a subject.
+    purge: Option<v1::TokenPurge>,
 }
 
 /// The outcome of a call.
@@ -51,13 +54,18 @@ pub struct CardReply {
 impl AttachedCard {
     /// Takes the fields out of a message.
     pub fn new(salt: Vec<u8>, card: Vec<u8>, subject: String) -> Self {
-        Self { salt, card: SecretBytes::new(card), subject, details: None }
+        Self { salt, card: SecretBytes::new(card), subject, details: None, purge: None }
     }
 
     /// Takes the fields out of a request to store a card.
     pub fn to_store(message: v1::TokenizeRequest) -> Self {
         let details = message.details.map(details::from_proto);
         Self { details, ..Self::new(message.salt, message.card, message.subject) }
+    }
+
+    /// Takes the fields out of a request to delete cards.
+    pub fn to_delete(message: v1::DeleteTokenRequest) -> Self {
+        Self { purge: message.purge, ..Self::new(message.salt, Vec::new(), message.subject) }
     }
 
     /// Checks the data against the intent's commitment, and reads the subject.
@@ -141,10 +149,12 @@ fn admit(
         (CardOperation::Tokenize { card: commitment }, None) => attached.tokenize_task(ctx, &loaded, commitment)?,
         (CardOperation::Suspend { token }, None) => Task::Suspend { token: token.clone(), suspended: true },
         (CardOperation::Resume { token }, None) => Task::Suspend { token: token.clone(), suspended: false },
+        (CardOperation::Delete { .. }, None) if attached.purge.is_some() => return Err(Refusal::malformed("purge")),
         (CardOperation::Delete { token }, None) => Task::Delete(token.clone()),
-        (CardOperation::DeleteSubject { subject: commitment }, None) => {
-            Task::DeleteSubject(attached.subject(commitment)?.ok_or_else(|| Refusal::malformed("subject"))?)
-        }
+        (CardOperation::DeleteSubject { subject: commitment }, None) => match &attached.purge {
+            Some(sent) => Task::Purge(Purge::read(ctx, sent, commitment)?),
+            None => Task::DeleteSubject(attached.subject(commitment)?.ok_or_else(|| Refusal::malformed("subject"))?),
+        },
         (CardOperation::TokenizeMany { .. } | CardOperation::RevealMany { .. }, None) => return Err(Reason::Bug.into()),
     };
     Ok((permit, CardCall { loaded, task }))
@@ -165,6 +175,7 @@ enum Task {
     Suspend { token: CardToken, suspended: bool },
     Delete(CardToken),
     DeleteSubject(Subject),
+    Purge(Purge),
 }
 
 impl Work for CardCall {
@@ -201,6 +212,7 @@ impl Work for CardCall {
             Task::Suspend { token, suspended } => worker.suspend(token, suspended).await?,
             Task::Delete(token) => worker.delete(token).await?,
             Task::DeleteSubject(subject) => worker.delete_subject(&subject).await?,
+            Task::Purge(purge) => worker.purge(purge).await?,
         };
         if needs_backup {
             hsm_backup::wait_until_saved(&ctx.hsm_backup, &worker.cleared.intent().key).await?;

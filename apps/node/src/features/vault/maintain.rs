@@ -5,7 +5,7 @@
 //! A rotation with `shred` also destroys the old key versions when it finishes.
 
 use super::rows::decrypt;
-use super::{DecryptedRow, domain_for_record, encrypt, fingerprints, scrub_wal};
+use super::{DecryptedRow, domain_for_record, encrypt, fingerprints, reindex, scrub_wal};
 use crate::clock::now;
 use crate::features::vault::VaultContext;
 use crate::features::vault::state::LoadedDomain;
@@ -81,6 +81,9 @@ async fn round(ctx: &Arc<VaultContext>) -> Result<(), Refusal> {
         rewrap(ctx, &loaded).await?;
         for key_kind in [RotationKind::DataKey, RotationKind::IndexKey] {
             rotate(ctx, &row.domain, key_kind).await?;
+        }
+        if reindex::advance(ctx, &row.domain).await? {
+            ctx.vaults.wake.notify_one();
         }
     }
     Ok(())
@@ -239,7 +242,7 @@ async fn reseal(ctx: &Arc<VaultContext>, loaded: &LoadedDomain, rows: Vec<TokenR
 
 /// Returns the rows that decrypted to a card, each with its record. Logs an error for each row that failed to
 /// decrypt.
-fn readable_rows<'a>(
+pub(super) fn readable_rows<'a>(
     rows: &'a [TokenRow],
     decrypted: &'a [DecryptedRow],
 ) -> Result<Vec<(&'a TokenRow, &'a CardRecord)>, Refusal> {

@@ -4,6 +4,7 @@
 use crate::clock::now;
 use crate::features::vault::cvvs::Cvvs;
 use crate::features::vault::data_keys::DataKeys;
+use crate::features::vault::reindex::Reindexing;
 use crate::randomness::fresh_rng;
 use crate::telemetry::causes::tampered;
 use parking_lot::{Mutex, RwLock};
@@ -32,6 +33,7 @@ pub struct Vaults {
     pub keys: DataKeys,
     /// The CVVs that wait for a forward.
     pub cvvs: Cvvs,
+    pub(super) reindexing: tokio::sync::Mutex<HashMap<TokenDomain, Reindexing>>,
     enumeration_guard: Mutex<EnumerationGuard>,
     change_lock: tokio::sync::Mutex<()>,
     /// Wakes the vault's background maintenance.
@@ -126,6 +128,7 @@ impl Vaults {
             loaded: RwLock::default(),
             keys: DataKeys::default(),
             cvvs: Cvvs::default(),
+            reindexing: tokio::sync::Mutex::default(),
             enumeration_guard: Mutex::new(EnumerationGuard::new(GuardLimits::default(), SecretBytes::new(secret))),
             change_lock: tokio::sync::Mutex::default(),
             wake: Notify::new(),

@@ -250,6 +250,8 @@ rules! {
         AcceptedLossIsLogged,
         /// Nodes refuse a successor under which too few admins could sign.
         AdminsCanSign,
+        /// A client that may delete card tokens can delete all expired ones without naming them.
+        ExpiredTokenPurges,
         /// A bundle's version can be far above its predecessor's.
         LargeVersionSteps,
         /// A route's parameters have more types, which cannot carry a card number.

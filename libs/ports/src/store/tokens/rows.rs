@@ -162,6 +162,12 @@ pub trait Vault: HsmBackupStore {
         limit: u32,
     ) -> Result<Vec<CardToken>, StoreError>;
 
+    /// Whether a token has a fingerprint under any index key.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    fn has_fingerprint(&self, domain: &TokenDomain, token: &CardToken) -> Result<bool, StoreError>;
+
     /// The last rotation of this kind of key, if there ever was one.
     ///
     /// # Errors

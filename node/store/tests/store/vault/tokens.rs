@@ -160,16 +160,65 @@ fn card_has_many_tokens_when_reuse_is_off() {
 }
 
 #[test]
-fn expired_card_token_is_replaced_for_reuse_but_stays_stored() {
+fn expired_card_token_is_replaced_for_reuse_but_stays_searchable() {
     let (_dir, s) = with_domains();
     let expires = UnixMillis(AT.0 + 10);
     assert_commits(&s, put(&reusing(), vec![NewToken { expires_at: Some(expires), ..new_token(1, 1) }]));
     let later = |at| VaultWrite::PutTokens { domain: reusing(), tokens: vec![new_token(2, 1)], at };
     assert_conflicts(&s, later(UnixMillis(expires.0 - 1)), conflict_at(0, TokenConflict::Fingerprint(token(1))));
     assert_commits(&s, later(expires));
-    assert_eq!(of_card(&s, &reusing(), 1, 1), [token(2)]);
+    assert_eq!(of_card(&s, &reusing(), 1, 1), in_order([1, 2]));
     assert_conflicts(&s, use_at(&reusing(), 1, expires), token_conflict(TokenConflict::Expired));
     assert_commits(&s, use_at(&reusing(), 2, expires));
+}
+
+fn in_order<const N: usize>(numbers: [u64; N]) -> [CardToken; N] {
+    let mut tokens = numbers.map(token);
+    tokens.sort();
+    tokens
+}
+
+#[test]
+fn expired_tokens_stay_searchable_during_an_index_rotation_in_every_reuse_mode() {
+    for reuse in [Reuse::Random, Reuse::PerDomain, Reuse::PerSubject] {
+        let (_dir, s) = store();
+        let d = domain("cards");
+        assert_commits(&s, VaultWrite::PutDomain(new_domain(d.clone(), reuse)));
+        let owner = (reuse != Reuse::PerDomain).then(|| subject("a"));
+        let expired = |n| NewToken { expires_at: Some(AT), subject: owner.clone(), ..new_token(n, 1) };
+        (1..=2).for_each(|n| assert_commits(&s, put(&d, vec![expired(n)])));
+
+        assert_commits(&s, key(KeyWrite::AddIndexKey { domain: d.clone(), object: [2; 16], shred: false, at: AT }));
+        let both = vec![(IndexKeyNumber(1), fingerprint(1)), (IndexKeyNumber(2), fingerprint(2))];
+        (3..=4).for_each(|n| assert_commits(&s, put(&d, vec![NewToken { fingerprints: both.clone(), ..expired(n) }])));
+        let rows = (1..=4).map(|n| (token(n), fingerprint(2))).collect();
+        assert_commits(&s, key(KeyWrite::PutFingerprints { domain: d.clone(), rows }));
+
+        assert_eq!(of_card(&s, &d, 1, 1), in_order([1, 2, 3, 4]));
+        assert_eq!(of_card(&s, &d, 2, 2), in_order([1, 2, 3, 4]));
+    }
+}
+
+#[test]
+fn reindexed_token_is_found_but_neither_reused_nor_revived() {
+    let (dir, s) = file_with_domains();
+    assert_commits(&s, put(&reusing(), vec![new_token(1, 1)]));
+    drop(s);
+    let path = dir.path().join("node.db");
+    Connection::open(&path).unwrap().execute("DELETE FROM fingerprint", []).unwrap();
+    let s = tally_store::SqliteStore::open(&path).unwrap();
+    assert!(!s.has_fingerprint(&reusing(), &token(1)).unwrap());
+
+    let reindex = |number| {
+        let fingerprints = vec![(IndexKeyNumber(number), fingerprint(1))];
+        key(KeyWrite::Reindex { domain: reusing(), token: token(1), fingerprints })
+    };
+    assert_conflicts(&s, reindex(2), token_conflict(TokenConflict::Keys));
+    commit(&s, vec![reindex(1), reindex(1), put(&reusing(), vec![new_token(2, 1)])]).unwrap();
+    assert_eq!(of_card(&s, &reusing(), 1, 1), in_order([1, 2]));
+
+    commit(&s, vec![shred(&reusing(), &[1]), reindex(1)]).unwrap();
+    assert_eq!(of_card(&s, &reusing(), 1, 1), [token(2)]);
 }
 
 #[test]

@@ -8,8 +8,9 @@ use crate::clock::now;
 use crate::features::hsm_backup;
 use crate::features::vault::cvvs::ReservedCvv;
 use crate::features::vault::issue::{Card, Issuance, IssueOutcome};
+use crate::features::vault::purge::Purge;
 use crate::features::vault::state::{KEY_RELOADS_MAX, LoadedDomain};
-use crate::features::vault::{self, DecryptedRow, VaultContext, details};
+use crate::features::vault::{self, DecryptedRow, VaultContext, details, reindex};
 use crate::pipeline::RunningRequest;
 use prost::Message as _;
 use std::sync::Arc;
@@ -27,7 +28,7 @@ use tally_tokenization::pan::Form;
 /// Maximum card tokens in a search response.
 const SEARCH_RESULTS_MAX: u32 = 100;
 
-/// Maximum card tokens of a subject that are shredded in one write batch.
+/// Maximum card tokens that are shredded in one write batch.
 const SHRED_BATCH_MAX: u32 = 1_000;
 
 /// A started call with its domain.
@@ -98,6 +99,10 @@ impl Worker<'_> {
 
     /// Finds the tokens of a card number.
     pub async fn search(&self, card: Card) -> Result<Vec<u8>, Refusal> {
+        // An erasure relies on an empty result, so no search is answered from an incomplete index.
+        while reindex::advance(self.ctx, &self.loaded.domain).await? {
+            tokio::task::yield_now().await;
+        }
         let found = self.tokens_of(&card).await?;
         let tokens = found.iter().map(ToString::to_string).collect();
         let (rule, home) = self.rule_and_home();
@@ -175,11 +180,24 @@ impl Worker<'_> {
         }
     }
 
+    /// Destroys one batch of expired card tokens. A dry run counts them, and is logged as a deletion of none.
+    pub async fn purge(&self, mut purge: Purge) -> Result<Vec<u8>, Refusal> {
+        let expired = purge.select(self.ctx, &self.loaded.domain, SHRED_BATCH_MAX).await?;
+        let next = purge.cursor.as_ref().map(ToString::to_string).unwrap_or_default();
+        let (rule, home) = self.rule_and_home();
+        let response = v1::DeleteTokenResponse { rule, home, deleted: expired.len() as u64, next }.encode_to_vec();
+
+        self.shred(if purge.dry_run { Vec::new() } else { expired }, Some(response.clone())).await?;
+        vault::scrub_wal(self.ctx).await;
+        Ok(response)
+    }
+
     /// Writes the last batch of a deletion, which stores the response. `earlier` counts the rows of the previous
     /// batches.
     async fn shred_last(&self, tokens: Vec<CardToken>, earlier: u64) -> Result<Vec<u8>, Refusal> {
         let (rule, home) = self.rule_and_home();
-        let response = v1::DeleteTokenResponse { rule, home, deleted: earlier + tokens.len() as u64 }.encode_to_vec();
+        let deleted = earlier + tokens.len() as u64;
+        let response = v1::DeleteTokenResponse { rule, home, deleted, next: String::new() }.encode_to_vec();
         self.shred(tokens, Some(response.clone())).await?;
         vault::scrub_wal(self.ctx).await;
         Ok(response)
@@ -247,6 +265,7 @@ fn info(row: &TokenRow, record: Option<CardRecord>) -> v1::TokenInfo {
         expires_at_ms: row.expires_at.map(|at| at.0).unwrap_or_default(),
         uses_left: row.uses_left,
         card_expiry: record.as_ref().and_then(CardRecord::expiry).map(|date| date.to_string()).unwrap_or_default(),
+        has_transaction_id: Some(record.as_ref().and_then(CardRecord::transaction_id).is_some()),
         revision: record.map_or(0, |record| record.revision()),
     }
 }
