@@ -11,8 +11,10 @@ use crate::harness::wait::wait_for;
 use crate::harness::{admins, ports};
 use crate::hsm_backups::restore;
 use crate::rollback::{copy, wait_accepted, wait_for_peer_checkpoints};
-use tally_client::Client;
-use tally_client::forward::SignedForward;
+use tally_client::forward::{Forward, SignedForward};
+use tally_client::{Client, RequestState};
+use tally_domain::token::CardToken;
+use tally_domain::{RequestId, UnixMillis};
 use tally_node::timings::Task;
 use tally_store_replica::testing::{Postgres, url};
 
@@ -100,6 +102,13 @@ async fn a_killed_or_restored_home_node_never_sends_a_forward_again() {
     cluster.set_paused(0, false);
     let forgotten = signed(&cluster.at(0), charge(&token, "pay", 100));
     cluster.at(0).forward(&forgotten).await.unwrap();
+    let first_attempt = admins::now();
+    let lost = [(); 2].map(|()| cluster.at(0).new_request_id().unwrap());
+    for id in lost {
+        give_cvv(&cluster.at(0), &token).await;
+        let forward = signed_as(&cluster.at(0), charge(&token, "pay-cvv", 100), id);
+        assert_eq!(cluster.at(0).forward(&forward).await.unwrap().cvv_sent, Some(true));
+    }
     let sent = processor.count();
     wait_for_peer_checkpoints(&cluster, 0).await;
     cluster.kill(0);
@@ -136,6 +145,7 @@ async fn a_killed_or_restored_home_node_never_sends_a_forward_again() {
     let cancelled = cluster.at(0).cancel_request(forgotten.intent().request_id()).await;
     assert_eq!([code(cancelled), code(cluster.at(0).forward(&forgotten).await)], ["FORWARD_IN_DOUBT"; 2]);
     let later = charge_after_restore(&cluster, &token).await;
+    assert_only_new_forwards_count_as_unsent(&cluster, &token, lost, first_attempt).await;
     cluster.wait_rounds(0, Task::HsmBackup, 1).await;
 
     // The machine is lost, and a new one gets the cards from the backup, which has no requests.
@@ -152,8 +162,67 @@ async fn a_killed_or_restored_home_node_never_sends_a_forward_again() {
     assert_eq!(processor.count(), sent + 2);
 }
 
+/// Signs a new intent under `id`, with the least backdating.
+fn signed_as(client: &Client, forward: Forward, id: RequestId) -> SignedForward {
+    let params = forward.params(client.profile(), id).unwrap().valid_for(598_000);
+    forward.with_intent(client.profile(), client.sign_intent(params).unwrap()).unwrap()
+}
+
+/// The restored home node has lost two forwards that it sent.
+async fn assert_only_new_forwards_count_as_unsent(
+    cluster: &Cluster,
+    token: &CardToken,
+    [dated, undated]: [RequestId; 2],
+    first_attempt: UnixMillis,
+) {
+    let home = cluster.at(0);
+    let pay = || charge(token, "pay-cvv", 100);
+
+    give_cvv(&home, token).await;
+    let retry = signed_as(&home, pay().first_attempt_at(first_attempt), dated);
+    assert_eq!(code(home.forward(&retry).await), "FORWARD_IN_DOUBT");
+    assert_eq!(code(home.cancel_forward(dated, first_attempt).await), "FORWARD_IN_DOUBT");
+
+    let invalid = || pay().value("unknown", "x");
+    let doubt = home.forward(&signed_as(&home, invalid(), undated)).await.unwrap_err();
+    let doubt = doubt.refused().unwrap();
+    assert_eq!([doubt.exact_reason(), &doubt.metadata["this_attempt"]], ["FORWARD_IN_DOUBT", "ROUTE_VALUE_INVALID"]);
+    assert_eq!(code(home.cancel_request(undated).await), "FORWARD_IN_DOUBT");
+    let report = home.request_report(undated).await.unwrap();
+    assert_eq!((report.request.state, report.is_in_doubt), (RequestState::Received, true));
+
+    let id = home.new_request_id().unwrap();
+    let now = admins::now();
+    let new = signed_as(&home, invalid().first_attempt_at(now), id);
+    assert_eq!(code(home.forward(&new).await), "ROUTE_VALUE_INVALID");
+    home.cancel_forward(id, now).await.unwrap();
+    assert_eq!(code(home.forward(&new).await), "CANCELLED");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_peer_never_reports_a_sent_forward_as_cancelled() {
+    let (mut cluster, _processor) = processor::prepare(THREE, FORWARD_RULE);
+    (0..3).for_each(|i| cluster.launch(i, &[]));
+    cluster.wait_all_serving().await;
+    wait_all_connected(&cluster).await;
+    let home = cluster.at(0);
+    let peer = cluster.at(1);
+    create_domain(&home, &processor::domain_spec()).await.unwrap();
+    wait_for("the peer knows the domain", async || peer.domains().await.ok()?.pop()).await;
+    let forward = signed(&home, charge(&store_card(&home, CANARY).await, "pay", 100));
+    let id = forward.intent().request_id();
+    home.forward(&forward).await.unwrap();
+    assert_eq!(code(home.cancel_request(id).await), "ALREADY_SIGNED");
+
+    cluster.kill(0);
+    assert_eq!(peer.request(id).await.unwrap().state, RequestState::Received);
+    assert_eq!(code(peer.forward(&forward).await), "HOME_NODE");
+    assert_eq!(code(peer.cancel_request(id).await), "IN_DOUBT");
+    assert_eq!(code(cluster.client("payouts-1").find_request(id).await), "REQUEST_UNKNOWN");
+}
+
 /// Charges the card with an intent whose validity begins after this moment.
-async fn charge_after_restore(cluster: &Cluster, token: &tally_domain::token::CardToken) -> SignedForward {
+async fn charge_after_restore(cluster: &Cluster, token: &CardToken) -> SignedForward {
     let client = cluster.at(0);
     let restored = admins::now().plus(tally_domain::time::CLOCK_TOLERANCE_MS);
     let forward = charge(token, "pay", 100);

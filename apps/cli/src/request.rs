@@ -84,10 +84,12 @@ impl Request {
     pub async fn run(self, client: &Client, out: Printer) -> anyhow::Result<CommandOutput> {
         match self {
             Self::Show { id } => {
-                let RequestReport { request, silent, .. } = client.request_report(id).await?;
-                let details = list::details_of(client, &request).await;
+                let RequestReport { request, silent, is_in_doubt, .. } = client.request_report(id).await?;
+                // The details come from the log, which has only the refusal of a later attempt.
+                let details = list::details_of(client, &request).await.filter(|_| !is_in_doubt);
                 let document = merge(to_json(&request), json!({ "details": details.as_ref().map(list::details_json) }));
-                let document = match details.as_ref().and_then(|details| list::reported_outcome(&request, details)) {
+                let mut document = match details.as_ref().and_then(|details| list::reported_outcome(&request, details))
+                {
                     Some((outcome, transaction)) => {
                         merge(document, json!({ "outcome": outcome, "transaction": transaction }))
                     }
@@ -95,6 +97,10 @@ impl Request {
                 };
                 let mut lines = vec![detailed_text(&request, details.as_ref())];
                 lines.extend(unsigned_lines(client, &request).await);
+                if is_in_doubt {
+                    lines.push(field("in doubt", "the card may have been charged; ask the processor"));
+                    document = merge(document, json!({ "in_doubt": true }));
+                }
                 let text = lines.join("\n");
                 if silent.is_empty() {
                     return Ok(CommandOutput::success(text, document));

@@ -10,7 +10,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::cancel::{CANCELLATION_TYPE, Cancellation};
 use tally_domain::dsse::Envelope;
-use tally_domain::{ActionKind, Reason, RequestId};
+use tally_domain::{ActionKind, ExactReason, Reason, RequestId, UnixMillis};
 use tally_proto::v1;
 use tally_proto::v1::signing_service_client::SigningServiceClient;
 
@@ -57,6 +57,17 @@ impl Client {
             outcome = outcomes.into_iter().min_by_key(Result::is_ok).unwrap_or(outcome);
         }
         outcome
+    }
+
+    /// Cancels a forward at its home node. `first_attempt` is when the request ID was first used. Unlike
+    /// [`Client::cancel_request`], this can succeed within a day of that node's restore.
+    ///
+    /// # Errors
+    /// As [`Client::cancel_request`]; `FORWARD_IN_DOUBT` if the first attempt may predate a restore.
+    pub async fn cancel_forward(&self, id: RequestId, first_attempt: UnixMillis) -> Result<RequestInfo, ClientError> {
+        let request = Box::pin(self.find_request(id)).await?;
+        let signed = self.profile().intent_key()?.seal(CANCELLATION_TYPE, self.cancellation(id, &request)?)?;
+        self.find_home(&request.key).await?.call_cancel(&signed, Some(first_attempt.0)).await
     }
 
     /// The cancellations of the intents that nodes hold under an ID, with the most common one first.
@@ -125,7 +136,16 @@ impl Client {
     /// # Errors
     /// [`ClientError`].
     pub async fn send_cancellation(&self, cancellation: &Envelope) -> Result<RequestInfo, ClientError> {
-        let request = v1::CancelRequestRequest { cancellation: Some(crate::params::to_wire(cancellation)) };
+        self.call_cancel(cancellation, None).await
+    }
+
+    async fn call_cancel(
+        &self,
+        signed: &Envelope,
+        first_attempt_at_ms: Option<u64>,
+    ) -> Result<RequestInfo, ClientError> {
+        let request =
+            v1::CancelRequestRequest { cancellation: Some(crate::params::to_wire(signed)), first_attempt_at_ms };
         let send = |c, r: v1::CancelRequestRequest| async move { SigningServiceClient::new(c).cancel_request(r).await };
         self.call(READ, request, send, |r| response::request(r.request)).await
     }
@@ -157,6 +177,8 @@ fn combine(outcomes: Vec<Result<RequestInfo, ClientError>>) -> Result<RequestInf
         match outcome {
             Ok(request) => confirmations.push(request),
             Err(error) if has_reason(&error, Reason::AlreadySigned) => return Err(error),
+            // Only a home node answers this, and no other node can know better.
+            Err(error) if error.is_exact(ExactReason::FORWARD_IN_DOUBT) => return Err(error),
             Err(error) if has_reason(&error, Reason::InDoubt) => doubts.push(error),
             Err(error) if !error.is_transient() => refusal = refusal.or(Some(error)),
             Err(error) => failure = failure.or(Some(error)),

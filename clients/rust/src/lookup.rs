@@ -5,7 +5,7 @@ use crate::content::SUMMARY_MAX_BYTES;
 use crate::error::{ANSWERED_KEY, ClientError, Exit, Refused};
 use crate::response::{self, RequestInfo, RequestState};
 use crate::timeouts::READ;
-use tally_domain::{ExactReason, Reason, Refusal, RequestId, UnixMillis};
+use tally_domain::{ActionKind, ExactReason, Reason, Refusal, RequestId, UnixMillis};
 use tally_proto::v1;
 use tally_proto::v1::signing_service_client::SigningServiceClient;
 
@@ -19,6 +19,8 @@ pub struct RequestReport {
     pub intent_expires_at: Option<UnixMillis>,
     /// The endpoints that did not answer, and may know more. Empty if the request is completed.
     pub silent: Vec<String>,
+    /// Whether this is a forward that may have been sent, although no node has a record of that.
+    pub is_in_doubt: bool,
 }
 
 impl Client {
@@ -32,6 +34,7 @@ impl Client {
             Err(error) if has_reason(&error, Reason::RequestNotFound) && self.endpoints().count() > 1 => {
                 Box::pin(self.find_request(id)).await
             }
+            Ok(report) if self.needs_home(&report) => Box::pin(self.find_request(id)).await,
             report => Ok(report?.request),
         }
     }
@@ -39,7 +42,8 @@ impl Client {
     /// Returns the most informative report of a request among the endpoints.
     ///
     /// A node that was unreachable when the request arrived does not know it. A node that only voted does not know why
-    /// it was refused. Only the leader knows why it is not signed yet.
+    /// it was refused. Only the leader knows why it is not signed yet. Only the home node knows that a forward was
+    /// not sent, so the error is `REQUEST_UNKNOWN` without it.
     ///
     /// # Errors
     /// [`ClientError`]; `REQUEST_NOT_FOUND` only if every node says so. If some do not answer, the error is
@@ -92,6 +96,9 @@ impl Client {
         }
         match (best, failure) {
             (Some(best), _) if is_completed(&best) => Ok(best),
+            (Some(best), _) if self.needs_home(&best) => {
+                Box::pin(self.ask_home(id, RequestReport { silent, ..best })).await
+            }
             (Some(best), _) => Ok(RequestReport { silent, ..best }),
             (None, Some(failure)) if self.endpoints().count() == 1 => Err(failure),
             (None, Some(failure)) => Err(ClientError::request_unknown(&silent, &failure.to_string())),
@@ -105,6 +112,24 @@ impl Client {
         }
     }
 
+    /// Whether a report suggests that a forward was not sent. A client of one node gets that node's own view.
+    fn needs_home(&self, RequestReport { request, .. }: &RequestReport) -> bool {
+        let has_no_result = matches!(request.state, RequestState::Received | RequestState::Refused(_));
+        has_no_result && may_be_forward(request) && self.endpoints().count() > 1
+    }
+
+    /// Replaces any node's report with the home node's.
+    async fn ask_home(&self, id: RequestId, report: RequestReport) -> Result<RequestReport, ClientError> {
+        let answer = async { self.find_home(&report.request.key).await?.get_request(id).await }.await;
+        match answer {
+            Ok(at_home) => Ok(at_home),
+            Err(error) if has_reason(&error, Reason::DomainNotFound) => Ok(report),
+            // The home node may have lost the request in a restore.
+            Err(error) if has_reason(&error, Reason::RequestNotFound) => Ok(in_doubt(report)),
+            Err(error) => Err(ClientError::request_unknown(&report.silent, &error.to_string())),
+        }
+    }
+
     async fn get_request(&self, id: RequestId) -> Result<RequestReport, ClientError> {
         let request = v1::GetRequestRequest { tenant: self.profile().tenant.to_string(), request_id: id.0.to_vec() };
         let send = |c, r: v1::GetRequestRequest| async move {
@@ -112,10 +137,23 @@ impl Client {
         };
         let read = |r: v1::GetRequestResponse| {
             let intent_expires_at = (r.intent_expires_at_ms != 0).then_some(UnixMillis(r.intent_expires_at_ms));
-            Ok(RequestReport { request: response::request(r.request)?, intent_expires_at, silent: Vec::new() })
+            let has_doubt = r.request.as_ref().is_some_and(|request| request.reason == Reason::InDoubt.as_str());
+            let request = response::request(r.request)?;
+            let report = RequestReport { request, intent_expires_at, silent: Vec::new(), is_in_doubt: false };
+            Ok(if has_doubt && may_be_forward(&report.request) { in_doubt(report) } else { report })
         };
         self.call(READ, request, send, read).await
     }
+}
+
+/// A node that has only the cancellation or the tombstone of a forward shows it as a reveal.
+fn may_be_forward(request: &RequestInfo) -> bool {
+    matches!(ActionKind::parse(&request.action), Some(ActionKind::Forward | ActionKind::Reveal))
+}
+
+fn in_doubt(report: RequestReport) -> RequestReport {
+    let request = RequestInfo { state: RequestState::Received, ..report.request };
+    RequestReport { request, is_in_doubt: true, ..report }
 }
 
 fn is_completed(report: &RequestReport) -> bool {

@@ -350,6 +350,6 @@ impl Caller {
             action: Action::Sign,
         };
         let cancellation = Some(raw::to_proto(cancellation.sign(&self.intent_key)));
-        v1::CancelRequestRequest { cancellation }.encode_to_vec()
+        v1::CancelRequestRequest { cancellation, first_attempt_at_ms: None }.encode_to_vec()
     }
 }

@@ -9,10 +9,12 @@
 //! A repeated intent finds the stored result and never gets to step 3. If that result is still provisional, the node
 //! stopped during step 3, and the outcome is unknown.
 
+mod lookup;
 mod repeats;
 mod result;
 mod send;
 
+pub use lookup::without_unproven_refusal;
 pub use result::stored_outcome;
 
 use crate::clock::now;
@@ -28,12 +30,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::reason::Class;
-use tally_domain::{ActionKind, Edition, EditionRule, ExactReason, Intent, Reason, Refusal, Subject};
+use tally_domain::{ActionKind, Edition, EditionRule, ExactReason, Intent, Reason, Refusal, Subject, UnixMillis};
 use tally_ports::store::tokens::TokenRow;
 use tally_proto::v1;
 use tally_routes::Route;
 use tally_signer::admit::VerifiedIntent;
 use tally_signer::card_actions::{admit_forward, invalid_value};
+use tally_signer::hsm_sign::check_is_home;
 use tally_signer::request::ClearedPermit;
 use tally_tokenization::actions::{ForwardCall, values_commitment};
 use tokio::sync::Semaphore;
@@ -86,16 +89,31 @@ pub async fn forward(
 ) -> Result<v1::ForwardResponse, Refusal> {
     let call = call.verify(ActionKind::Forward).await?;
     let intent = call.verified.intent().clone();
+    // The pipeline would answer from this node's store, which may have the cancellation of a forward that was sent.
+    if let Some(domain) = ctx.hsm_keys.get_for_tenant(&intent.tenant, &intent.key).filter(|key| key.is_domain()) {
+        check_is_home(&domain.record.home, ctx.name(), ctx.bundle().roster())?;
+    }
+
     let outcome =
         pipeline::run(&ctx, call, |ctx, verified, previous| admit(ctx, verified, previous.is_some(), &request)).await;
-    // The pipeline finds these errors in the store before `admit` runs. After a restore, they do not prove that nothing
-    // was sent.
-    let is_from_store =
-        |refusal: &Refusal| matches!(refusal.reason, Reason::Cancelled | Reason::Rejected | Reason::Expired);
-    if outcome.as_ref().is_err_and(is_from_store) && ctx.is_home_of(&intent) {
-        restore_fence::check(&ctx, intent.not_before)?;
+    if let Err(refusal) = &outcome
+        && means_not_sent(refusal)
+        && ctx.is_home_of(&intent)
+    {
+        let code = refusal.exact().map_or(refusal.reason.as_str(), |exact| exact.as_str());
+        restore_fence::check_never_sent(&ctx, intent.not_before, request.first_attempt_at_ms.map(UnixMillis))
+            .map_err(|doubt| doubt.with("this_attempt", code))?;
     }
     outcome
+}
+
+/// Whether a caller concludes from this error that the card was never sent.
+fn means_not_sent(refusal: &Refusal) -> bool {
+    match refusal.reason {
+        Reason::Contention => refusal.exact() == Some(ExactReason::NOT_SENT),
+        Reason::ApprovalsRequired | Reason::RequestIdConflict | Reason::AlreadySigned | Reason::Overloaded => false,
+        reason => Forward::is_refusal(reason),
+    }
 }
 
 /// A permitted forward with its checked input.
@@ -118,7 +136,9 @@ fn admit(
     let (permit, loaded) = vault::with_domain(&ctx.vault, verified, |verified, domain, loaded| {
         // This comes first, because every other error would tell the caller that nothing was sent.
         if loaded.is_some() && domain.record.tenant == verified.intent().tenant {
-            restore_fence::check(ctx, verified.intent().not_before)?;
+            let not_before = verified.intent().not_before;
+            let first_attempt = request.first_attempt_at_ms.map_or(not_before, UnixMillis);
+            restore_fence::check(ctx, not_before.min(first_attempt))?;
         }
         admit_forward(verified, domain, already_completed, ctx.name(), &bundle, now())
     })?;
@@ -129,7 +149,7 @@ fn admit(
     if bundle.edition().has(EditionRule::NoFreeUrls) {
         route.check_no_free_url(&values).map_err(|bad| invalid_value(bad.field, bad.detail))?;
     }
-    repeats::check(ctx, permit.intent(), call, request.repeats_check(), bundle.edition())?;
+    repeats::check(ctx, permit.intent(), call, request.repeats_check(), bundle.edition(), &route)?;
     loaded.check_subject(subject.as_ref())?;
     let row = vault::call::usable_row(&ctx.vault, &loaded, &call.token, false)?;
     vault::check_subject_matches(&row, subject.as_ref())?;

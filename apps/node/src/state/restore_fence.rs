@@ -1,8 +1,8 @@
 //! Keeps a node that was restored from an older copy from sending a forward again, or claiming that it never sent one.
 //!
 //! Such a node has lost the record of the forwards that it sent after the copy was made. It sent each of them after the
-//! intent's `not_before`, whatever the client's clock said. An intent that becomes valid after the restore is therefore
-//! safe, and every earlier one is in doubt.
+//! intent's `not_before`, whatever the client's clock said. An intent that becomes valid after the restore was therefore
+//! not sent, and every earlier one is in doubt. However, a caller may have signed a new intent for an old request ID.
 //!
 //! The store keeps the time at which peers detected a rollback in each peer's record. The time at which this machine
 //! restored a key from a backup, which holds no requests, is in the node's own record.
@@ -17,6 +17,9 @@ use tally_domain::{ExactReason, NodeName, Refusal, UnixMillis};
 use tally_ports::store::{Store, Write};
 use tally_signer::fence::PeerRecord;
 use tokio::sync::watch;
+
+/// How long a caller is assumed to repeat a forward. Stripe keeps an idempotency key for this long.
+const RETRY_PERIOD_MS: u64 = 24 * 60 * 60 * 1_000;
 
 /// The times and peer confirmations that show whether this node's store may have lost forwards.
 pub struct RestoreFence {
@@ -67,6 +70,15 @@ pub fn check(ctx: &Core, not_before: UnixMillis) -> Result<(), Refusal> {
         )),
         None => Ok(()),
     }
+}
+
+/// As [`check`], for all intents under a forward's request ID. `first_attempt` is when the caller first used that ID.
+///
+/// # Errors
+/// As [`check`].
+pub fn check_never_sent(ctx: &Core, not_before: UnixMillis, first_attempt: Option<UnixMillis>) -> Result<(), Refusal> {
+    let first_attempt = first_attempt.unwrap_or(not_before.minus(RETRY_PERIOD_MS));
+    check(ctx, not_before.min(first_attempt))
 }
 
 /// The time of this home node's last restore, if an intent that is valid from `not_before` may predate it.

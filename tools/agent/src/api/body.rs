@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::ops::RangeInclusive;
 use tally_chains::read_json;
-use tally_domain::text;
+use tally_domain::{UnixMillis, text};
 use tally_tokenization::plaintext::redact_possible_pans;
 use zeroize::Zeroizing;
 
@@ -114,6 +114,10 @@ impl Body {
         Ok(self.integer(name, range)?.and_then(|number| number.try_into().ok()))
     }
 
+    pub(super) fn time(&mut self, name: &str) -> Result<Option<UnixMillis>, Problem> {
+        self.parsed(name, |text| parse_time(text).ok_or("expected an RFC 3339 time, such as 2026-12-01T08:00:00Z"))
+    }
+
     pub(super) fn boolean(&mut self, name: &str) -> Result<Option<bool>, Problem> {
         self.value(name).map(|value| value.as_bool().ok_or_else(|| must_be(name, "true or false"))).transpose()
     }
@@ -136,6 +140,16 @@ pub(super) fn invalid_member(name: &str, cause: impl Display) -> Problem {
 
 pub(super) fn must_be(name: &str, expected: &str) -> Problem {
     Problem::invalid(format!("`{name}` must be {expected}"))
+}
+
+fn parse_time(text: &str) -> Option<UnixMillis> {
+    if text.ends_with('Z') {
+        return UnixMillis::parse_utc(text);
+    }
+    let (local, offset) = text.rsplit_once(['+', '-'])?;
+    let local = UnixMillis::parse_utc(&format!("{local}Z"))?;
+    let UnixMillis(offset_ms) = UnixMillis::parse_utc(&format!("1970-01-01T{offset}:00Z"))?;
+    Some(if text.contains('+') { local.minus(offset_ms) } else { local.plus(offset_ms) })
 }
 
 fn string(value: Value, name: &str, expected: &str) -> Result<String, Problem> {

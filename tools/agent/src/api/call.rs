@@ -3,7 +3,7 @@
 //! The request ID is a hash of the idempotency key, and the nodes bind it to the digest of the first intent. A retry
 //! must therefore send that same intent, including its times. The ledger supplies them. If the ledger has lost them,
 //! the agent asks the nodes for the first intent's times, and builds it again. Matching digests prove that the content
-//! is the same.
+//! is the same. A restored node has lost those times too, so the caller of a forward can name the first one itself.
 
 use super::body::Body;
 use super::earlier::Earlier;
@@ -99,6 +99,8 @@ pub(super) struct Call<'a> {
     pub(super) name: KeyName,
     pub(super) id: RequestId,
     pub(super) idempotency_key: &'a IdempotencyKey,
+    /// The time of the intent, if the caller has fixed it.
+    pub(super) first_attempt_at: Option<UnixMillis>,
     note: String,
     valid_for_seconds: Option<u64>,
     asks_approval: bool,
@@ -123,7 +125,7 @@ impl<'a> Call<'a> {
         let note = body.text("note")?.map(|note| note.to_string()).unwrap_or_default();
         let valid_for_seconds = body.integer("valid_for_seconds", VALID_FOR_SECONDS)?;
         let asks_approval = body.boolean("ask_approval")?.unwrap_or(false);
-        Ok(Self { agent, name, id, idempotency_key, note, valid_for_seconds, asks_approval })
+        Ok(Self { agent, name, id, idempotency_key, first_attempt_at: None, note, valid_for_seconds, asks_approval })
     }
 
     /// Builds the intent, sends it, and passes the response to `verify`. For the same stamp, `build` must always return
@@ -137,6 +139,7 @@ impl<'a> Call<'a> {
         let client = &self.agent.client;
         let ledger = &self.agent.ledger;
         let sign = |stamp: Stamp| {
+            let stamp = Stamp { issued_at: self.first_attempt_at.map_or(stamp.issued_at, whole_second), ..stamp };
             let (params, attached) = build(&stamp)?;
             let params = self.valid_for_seconds.into_iter().fold(params, |params, s| params.valid_for(s * SECOND_MS));
             let params = if self.asks_approval { params.ask_approval() } else { params };

@@ -108,7 +108,8 @@ fn has_form(number: &str, form: Form) -> bool {
         }
 }
 
-pub(super) async fn forward(call: &Call<'_>, body: Body) -> Outcome {
+pub(super) async fn forward(call: &mut Call<'_>, mut body: Body) -> Outcome {
+    call.first_attempt_at = body.time("first_attempt_at")?;
     let forward = read_forward(call, body)?;
     if matches!(call.idempotency_key, IdempotencyKey::Generated(_)) {
         return Err(Problem::invalid("a forward needs an Idempotency-Key header, so that a retry cannot charge twice"));
@@ -139,6 +140,7 @@ fn read_forward(call: &Call<'_>, mut body: Body) -> Result<Forward, Problem> {
     let forward = amount.into_iter().fold(Forward::new(call.name.clone(), token, route), Forward::amount);
     let forward = subject(&mut body, "subject")?.into_iter().fold(forward, Forward::subject);
     let forward = repeats.into_iter().fold(forward, Forward::repeats);
+    let forward = call.first_attempt_at.into_iter().fold(forward, Forward::first_attempt_at);
     let forward = match body.boolean("skip_repeats_check")? {
         Some(true) if repeats.is_none() => return Err(Problem::invalid("`skip_repeats_check` needs `repeats`")),
         Some(true) => forward.skip_repeats_check(),

@@ -1,5 +1,6 @@
 //! The calls that send no intent: getting a key, and getting or cancelling a request.
 
+use super::body::Body;
 use super::{Outcome, served_key, sign};
 use crate::keys::{self, Fetched};
 use crate::problem::Problem;
@@ -7,7 +8,7 @@ use crate::{Agent, verify};
 use http::StatusCode;
 use serde_json::{Value, json};
 use tally_cli_support::output::merge;
-use tally_client::{ProofOptions, RequestInfo, RequestState, Signed, SignedIntent};
+use tally_client::{ProofOptions, RequestInfo, RequestReport, RequestState, Signed, SignedIntent};
 use tally_domain::{DerivationPath, ExactAction, Reason, RequestId};
 
 pub(super) async fn key(agent: &Agent, name: &str, query: &str) -> Outcome {
@@ -37,7 +38,10 @@ pub(super) async fn key(agent: &Agent, name: &str, query: &str) -> Outcome {
 }
 
 pub(super) async fn request(agent: &Agent, id: &str) -> Outcome {
-    let request = own_request(agent, id).await?;
+    let RequestReport { request, is_in_doubt, .. } = own_request(agent, id).await?;
+    if is_in_doubt {
+        return Ok(merge(describe(&request), json!({ "reason": Reason::InDoubt.as_str(), "result": null })));
+    }
     let result = match &request.state {
         RequestState::Completed(Some(signed)) => verified_result(agent, &request, signed).await,
         _ => Ok(None),
@@ -46,23 +50,29 @@ pub(super) async fn request(agent: &Agent, id: &str) -> Outcome {
     Ok(merge(describe(&request), json!({ "result": result })))
 }
 
-pub(super) async fn cancel(agent: &Agent, id: &str) -> Outcome {
-    let id = own_request(agent, id).await?.request_id;
-    let cancelled = agent.client.cancel_request(id).await.map_err(|error| Problem::from(error).for_request(id))?;
-    Ok(describe(&cancelled))
+pub(super) async fn cancel(agent: &Agent, id: &str, body: &[u8]) -> Outcome {
+    // Callers of earlier releases may send any body.
+    let first_attempt = Body::parse(body).map_or(Ok(None), |mut body| body.time("first_attempt_at"))?;
+    let RequestInfo { request_id: id, key, .. } = own_request(agent, id).await?.request;
+    let cancelled = match first_attempt.filter(|_| agent.config.domains.contains_key(&key)) {
+        Some(at) => agent.client.cancel_forward(id, at).await,
+        None => agent.client.cancel_request(id).await,
+    };
+    Ok(describe(&cancelled.map_err(|error| Problem::from(error).for_request(id))?))
 }
 
 /// Nodes show a client all requests of its tenant. The agent shows only those that it could have sent.
-async fn own_request(agent: &Agent, id: &str) -> Result<RequestInfo, Problem> {
+async fn own_request(agent: &Agent, id: &str) -> Result<RequestReport, Problem> {
     let id = RequestId::parse(id).ok_or_else(|| Problem::invalid("a request ID is 32 hex digits or a UUID"))?;
-    let request = agent.client.find_request(id).await.map_err(|error| Problem::from(error).for_request(id))?;
+    let report = agent.client.request_report(id).await.map_err(|error| Problem::from(error).for_request(id))?;
+    let request = &report.request;
     if request.request_id != id {
         return Err(Problem::wrong_answer("it describes another request").for_request(id));
     }
     let is_served =
         agent.config.served_keys().any(|key| *key == request.key) || agent.config.domains.contains_key(&request.key);
     if is_served && request.client == agent.client.profile().client {
-        return Ok(request);
+        return Ok(report);
     }
     let detail = "The request belongs to another client, or to a key that the agent does not serve.";
     Err(Problem::new(StatusCode::NOT_FOUND, Reason::RequestNotFound.as_str(), detail).for_request(id))

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use tally_chains::Wallet;
 use tally_domain::key::KeyCertificate;
 use tally_domain::key::end::KeyRetirement;
-use tally_domain::{DerivationPath, KeyName, NodeName, Quorum, Reason, Refusal, Tenant};
+use tally_domain::{DerivationPath, KeyName, NodeName, Quorum, Reason, Refusal, Tenant, UnixMillis};
 use tally_proto::v1;
 use tally_proto::v1::key_service_server::{KeyService, KeyServiceServer};
 use tally_proto::v1::node_service_server::{NodeService, NodeServiceServer};
@@ -115,8 +115,9 @@ impl ClientApi {
         &self,
         request: Request<v1::CancelRequestRequest>,
     ) -> Result<Response<v1::CancelRequestResponse>, Status> {
-        let work = |Call { ctx, client, envelope }, _| async move {
-            let (tenant, id) = cancel::cancel(&ctx, &client, envelope).await?;
+        let work = |Call { ctx, client, envelope }, rest: v1::CancelRequestRequest| async move {
+            let first_attempt = rest.first_attempt_at_ms.map(UnixMillis);
+            let (tenant, id) = cancel::cancel(&ctx, &client, envelope, first_attempt).await?;
             let row = ctx.store.request(&tenant, &id)?.ok_or(Reason::RequestNotFound)?;
             let request = approval::with_approvals(&ctx, wire::request_to_proto(row), &tenant).await?;
             Ok(v1::CancelRequestResponse { request: Some(request) })

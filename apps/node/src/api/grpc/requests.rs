@@ -1,5 +1,6 @@
 //! Shows clients the requests of their tenant.
 
+use crate::features::forward::without_unproven_refusal;
 use crate::features::key::encode::is_readable;
 use crate::net::wire;
 use crate::node::Node;
@@ -69,13 +70,15 @@ pub async fn get(
 ) -> Result<Option<v1::Request>, Refusal> {
     let row = node.store.request(tenant, &id)?;
     let Some(row) = row.filter(|row| is_reported_here(node, row) || approval::is_known(node, row)) else {
-        return Ok(node.store.tombstone((tenant, &id))?.map(wire::tombstone_to_proto));
+        let archived = node.store.tombstone((tenant, &id))?.map(wire::tombstone_to_proto);
+        return archived.map(|request| without_unproven_refusal(node, request, tenant)).transpose();
     };
     let mut request = view_for(client, node, row.clone());
     if let (Some(signed), RequestState::Completed(stored)) = (&mut request.result, &row.state) {
         *signed = full_result(node, stored).await?;
     }
-    approval::with_approvals(node, request, tenant).await.map(Some)
+    let request = approval::with_approvals(node, request, tenant).await?;
+    without_unproven_refusal(node, request, tenant).map(Some)
 }
 
 /// A page of a tenant's requests, newest first. It begins after the last request of the page before, so new requests
@@ -131,7 +134,8 @@ pub fn list_item(
         return Ok(None);
     }
     let request = without_unreadable_result(node, view_for(client, node, row), known_schemes);
-    approval::with_pending_state(node, request, &tenant).map(Some)
+    let request = approval::with_pending_state(node, request, &tenant)?;
+    without_unproven_refusal(node, request, &tenant).map(Some)
 }
 
 /// A client gives up a whole list or stream at the first signature that it cannot read.

@@ -57,6 +57,7 @@ pub(super) async fn send_once(
         cvv_cell.into_iter().for_each(|cell| cell.put_back(&call.token));
         return Err(refusal);
     }
+    let cvv_sent = cvv_cell.is_some();
     drop(cvv_cell);
     running.announce_if_approved(&provisional);
 
@@ -65,14 +66,14 @@ pub(super) async fn send_once(
             if response.filtered.unreadable.is_some()
                 && forward.edition.has(EditionRule::UnreadableResponsesInDoubt) =>
         {
-            let response = to_proto(ctx, cleared.rule(), key, response);
+            let response = to_proto(ctx, cleared.rule(), key, cvv_sent, response);
             let cause = unreadable_cause(&response);
             tracing::warn!(%processor, cause, "the outcome of a forward is unknown");
             (CardStep::ForwardInDoubt { cause }, StoredResult::Unreadable(response), "in_doubt")
         }
         Ok(response) => {
             let step = CardStep::ForwardAnswered { status: response.status };
-            (step, StoredResult::Answered(to_proto(ctx, cleared.rule(), key, response)), "answered")
+            (step, StoredResult::Answered(to_proto(ctx, cleared.rule(), key, cvv_sent, response)), "answered")
         }
         Err(cause) => {
             let cause = cause.as_str().to_owned();
@@ -130,7 +131,7 @@ fn card_data<'a>(card: &'a CardRecord, cvv: Option<&'a [u8]>) -> CardData<'a> {
     }
 }
 
-fn to_proto(ctx: &ForwardContext, rule: &str, idempotency_key: String, response: Response) -> v1::ForwardResponse {
+fn to_proto(ctx: &ForwardContext, rule: &str, key: String, cvv_sent: bool, response: Response) -> v1::ForwardResponse {
     let Response { status, filtered } = response;
     v1::ForwardResponse {
         rule: rule.into(),
@@ -139,7 +140,8 @@ fn to_proto(ctx: &ForwardContext, rule: &str, idempotency_key: String, response:
         fields: filtered.fields.into_iter().map(|(name, value)| v1::ForwardValue { name, value }).collect(),
         withheld: filtered.withheld,
         unreadable: filtered.unreadable.map_or("", |cause| cause.as_str()).into(),
-        idempotency_key,
+        idempotency_key: key,
+        cvv_sent: Some(cvv_sent),
     }
 }
 

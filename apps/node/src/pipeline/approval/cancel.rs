@@ -50,11 +50,17 @@ enum CancelResponse {
 }
 
 /// Cancels a client's own request here and at as many nodes as needed. Repeating the call is harmless.
+/// `first_attempt` is when the client first used the request ID of a forward.
 ///
 /// # Errors
 /// `ALREADY_SIGNED`; `IN_DOUBT` when too few nodes have answered yet; a [`Refusal`] that says why the cancellation is
 /// invalid.
-pub async fn cancel(ctx: &Arc<Pipeline>, caller: &ClientId, envelope: Envelope) -> Result<RequestName, Refusal> {
+pub async fn cancel(
+    ctx: &Arc<Pipeline>,
+    caller: &ClientId,
+    envelope: Envelope,
+    first_attempt: Option<UnixMillis>,
+) -> Result<RequestName, Refusal> {
     let cancellation = verify(ctx, &envelope)?;
     if cancellation.client != *caller {
         return Err(Reason::Acl.into());
@@ -65,7 +71,7 @@ pub async fn cancel(ctx: &Arc<Pipeline>, caller: &ClientId, envelope: Envelope) 
     // This rejects another tenant's key, so it must run before anything is stored.
     let (executing_nodes, needed) = executing_nodes(ctx, &cancellation).await?;
     let epoch = known_epoch.or_else(|| key_epoch(ctx, &cancellation));
-    let own_response = store_cancellation(ctx, &envelope, &cancellation).await?;
+    let own_response = store_cancellation(ctx, &envelope, &cancellation, first_attempt).await?;
     let name = (cancellation.tenant.clone(), cancellation.request_id);
     let mut promised = 0;
     let mut released = 0;
@@ -153,7 +159,7 @@ pub async fn on_cancellation(
 ) -> Result<v1::AnnounceApprovalResponse, Refusal> {
     let cancellation = verify(ctx, envelope)?;
     tracing::Span::current().record("request", cancellation.request_id.to_string());
-    Ok(match store_cancellation(ctx, envelope, &cancellation).await? {
+    Ok(match store_cancellation(ctx, envelope, &cancellation, None).await? {
         CancelResponse::Promised => {
             let key_epoch = key_epoch(ctx, &cancellation).map_or(0, |epoch| epoch.0);
             v1::AnnounceApprovalResponse { never: true, key_epoch, ..Default::default() }
@@ -221,6 +227,7 @@ async fn store_cancellation(
     ctx: &Arc<Pipeline>,
     envelope: &Envelope,
     cancellation: &Cancellation,
+    first_attempt: Option<UnixMillis>,
 ) -> Result<CancelResponse, Refusal> {
     let tenant = &cancellation.tenant;
     let request = cancellation.request_id;
@@ -256,7 +263,7 @@ async fn store_cancellation(
     if released || released_before_sync || has_created {
         return Ok(CancelResponse::Released);
     }
-    check_not_forwarded_before_restore(ctx, cancellation)?;
+    check_not_forwarded_before_restore(ctx, cancellation, first_attempt)?;
     let may_be_reshared =
         cancellation.action == Action::Sign && ctx.keys.may_be_reshared(&cancellation.key, &*ctx.store)?;
     Ok(if may_be_reshared || may_have_signed_before_restore(ctx, cancellation)? {
@@ -281,7 +288,11 @@ fn may_have_signed_before_restore(ctx: &Pipeline, cancellation: &Cancellation) -
 
 /// Checks that a home node has not lost the record of a forward that it sent. Its promise would make the client charge
 /// the card again.
-fn check_not_forwarded_before_restore(ctx: &Pipeline, cancellation: &Cancellation) -> Result<(), Refusal> {
+fn check_not_forwarded_before_restore(
+    ctx: &Pipeline,
+    cancellation: &Cancellation,
+    first_attempt: Option<UnixMillis>,
+) -> Result<(), Refusal> {
     let tenant = &cancellation.tenant;
     let request = cancellation.request_id;
     let is_home = ctx.hsm_keys.get(&cancellation.key).is_some_and(|key| key.record.home == *ctx.name());
@@ -298,7 +309,7 @@ fn check_not_forwarded_before_restore(ctx: &Pipeline, cancellation: &Cancellatio
         // A cancellation has no time, so an unknown request may be of any age.
         None => UnixMillis(0),
     };
-    restore_fence::check(ctx, not_before)
+    restore_fence::check_never_sent(ctx, not_before, first_attempt)
 }
 
 fn write_batch(ctx: &Pipeline, envelope: &Envelope, cancellation: &Cancellation) -> WriteBatch {

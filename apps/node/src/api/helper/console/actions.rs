@@ -42,7 +42,7 @@ pub async fn submit(node: Arc<Node>, Submit(Proto(envelope)): Submit) -> Result<
             node.check_can_participate()?;
             let client = Cancellation::claimed_client(&envelope).map_err(|_| Refusal::malformed("cancellation"))?;
             check_operates(&client)?;
-            approval::cancel::cancel(&node, &client, envelope).await.map(|_| Submitted::default())
+            approval::cancel::cancel(&node, &client, envelope, None).await.map(|_| Submitted::default())
         }
         intent::PAYLOAD_TYPE => {
             let intent = Intent::read_unverified(&envelope)?;
