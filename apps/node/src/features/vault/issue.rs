@@ -9,6 +9,7 @@ use crate::features::vault::VaultContext;
 use crate::features::vault::state::{KEY_RELOADS_MAX, LoadedDomain};
 use crate::randomness::fresh_rng;
 use crate::state::disk::{CommitError, write};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use tally_domain::token::{CardToken, Reuse};
 use tally_domain::{ClientId, Reason, Refusal, Subject};
@@ -52,6 +53,9 @@ pub struct Issuance {
     cards: Vec<Option<Card>>,
     results: Vec<Option<IssueOutcome>>,
     new_tokens: Vec<(usize, NewToken)>,
+    /// The position of each card that repeats an earlier one, and that card's position. Its token can change until a
+    /// write succeeds.
+    same_as: BTreeMap<usize, usize>,
 }
 
 impl Issuance {
@@ -71,6 +75,7 @@ impl Issuance {
             cards: Vec::with_capacity(cards.len()),
             results: Vec::with_capacity(cards.len()),
             new_tokens: vec![],
+            same_as: BTreeMap::new(),
         };
         let mut indices = Vec::with_capacity(cards.len());
         for (index, card) in cards.into_iter().enumerate() {
@@ -211,6 +216,16 @@ impl Issuance {
                 *result = Some(IssueOutcome::Token { token: new.token.clone(), created: true });
             }
         }
+        // In ascending order, because the earlier card may itself repeat another.
+        for (position, earlier) in &self.same_as {
+            let outcome = match all.get(*earlier).cloned().flatten() {
+                Some(IssueOutcome::Token { token, .. }) => Some(IssueOutcome::Token { token, created: false }),
+                refused => refused,
+            };
+            if let Some(result) = all.get_mut(*position) {
+                *result = outcome;
+            }
+        }
         all.into_iter().map(|result| result.unwrap_or(IssueOutcome::Refused(Reason::Bug.into()))).collect()
     }
 
@@ -219,35 +234,31 @@ impl Issuance {
         ctx: &Arc<VaultContext>,
         conflicts: Vec<(usize, TokenConflict)>,
     ) -> Result<(), Refusal> {
+        let mut conflicts: HashMap<_, _> = conflicts.into_iter().collect();
+        // The store has compared each card with these earlier ones too, and has then rolled them back.
+        let mut rolled_back: HashMap<CardToken, usize> = HashMap::new();
         let mut to_retry = Vec::new();
         let mut keys_changed = false;
-        for (index, conflict) in conflicts {
-            let Some((position, _)) = self.new_tokens.get(index) else { continue };
-            let position = *position;
-            let result = match conflict {
-                TokenConflict::Fingerprint(token) => Some(IssueOutcome::Token { token, created: false }),
-                TokenConflict::Taken => None,
-                TokenConflict::Keys => {
-                    keys_changed = true;
-                    None
+        for (index, (position, new)) in std::mem::take(&mut self.new_tokens).into_iter().enumerate() {
+            let result = self.results.get_mut(position).ok_or(Reason::Bug)?;
+            match conflicts.remove(&index) {
+                None => {
+                    rolled_back.insert(new.token.clone(), position);
+                    self.new_tokens.push((position, new));
                 }
-                other => Some(IssueOutcome::Refused(other.into())),
-            };
-            if result.is_none() {
-                to_retry.push(position);
-            }
-            if let Some(existing) = self.results.get_mut(position) {
-                *existing = result.or(existing.take());
+                Some(TokenConflict::Fingerprint(token)) => match rolled_back.get(&token) {
+                    Some(earlier) => _ = self.same_as.insert(position, *earlier),
+                    None => *result = Some(IssueOutcome::Token { token, created: false }),
+                },
+                Some(TokenConflict::Taken) => to_retry.push(position),
+                Some(TokenConflict::Keys) => {
+                    keys_changed = true;
+                    to_retry.push(position);
+                }
+                Some(other) => *result = Some(IssueOutcome::Refused(other.into())),
             }
         }
-        let has_outcome = |position: &usize| self.results.get(*position).is_some_and(Option::is_some);
-        let removed: Vec<usize> = self
-            .new_tokens
-            .iter()
-            .map(|(position, _)| *position)
-            .filter(|p| has_outcome(p) || to_retry.contains(p))
-            .collect();
-        self.new_tokens.retain(|(position, _)| !removed.contains(position));
+
         if keys_changed {
             ctx.vaults.invalidate(&self.loaded.domain);
             self.loaded = ctx.vaults.load(&self.loaded.domain)?;
