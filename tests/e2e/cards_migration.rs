@@ -1,5 +1,6 @@
 //! Moves cards in from an encrypted Stripe export, and out to a recipient's OpenPGP key, with the real `gpg`.
 
+mod dead_tokens;
 #[path = "../../node/openpgp/tests/keyring/home.rs"]
 mod keyring;
 mod updates;
@@ -270,6 +271,7 @@ async fn cards_move_in_and_out_encrypted_and_no_file_has_their_numbers() {
     let rows = expected_rows(|n| new_tokens[&token(n)].clone());
     assert_eq!(world.rows("again.gpg"), rows.into_iter().map(linked).collect::<Vec<_>>());
     updates::check(&world).await;
+    Box::pin(dead_tokens::check(&world)).await;
     check_failing_exports(&mut world, new_tokens.values().last().unwrap()).await;
 
     let number = nth_card(7);

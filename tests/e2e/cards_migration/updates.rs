@@ -45,24 +45,36 @@ async fn stored(client: &Client, token: &CardToken) -> [String; 4] {
     [details.expiry.as_ref(), texts[0], texts[1], texts[2]].map(|text| text.cloned().unwrap_or_default())
 }
 
+/// The details of a card's rows, with the latest expiry date first.
+fn copies(rows: &[Row], card: &Card) -> Vec<[&'static str; 4]> {
+    let mut copies: Vec<_> = rows.iter().filter(|row| row.0 == *card).map(|row| row.1).collect();
+    copies.sort_by_key(|details| std::cmp::Reverse(details[0]));
+    copies
+}
+
+/// Gives each row the first value that any copy of its card has.
+fn merged(rows: &[Row]) -> Vec<Row> {
+    let value = |card: &Card, n: usize| copies(rows, card).iter().map(|copy| copy[n]).find(|text| !text.is_empty());
+    rows.iter().map(|(card, _)| (card.clone(), std::array::from_fn(|n| value(card, n).unwrap_or_default()))).collect()
+}
+
 async fn check_pair(world: &World, client: &Client, seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed);
     let first = random_rows(&mut rng, seed);
-    let mut second = random_rows(&mut rng, seed);
-    // Otherwise most rows would conflict.
-    if seed > 0 {
-        second = BTreeMap::from_iter(second).into_iter().collect();
-    }
-    // The first row of a card stores it.
-    let mut model: BTreeMap<_, _> = first.iter().chain(&second).rev().cloned().collect();
+    let second = random_rows(&mut rng, seed);
+    // The first file with a card stores it.
+    let before: BTreeMap<_, _> = merged(&second).into_iter().chain(merged(&first)).collect();
+    let mut model = before.clone();
+    let sent = merged(&second);
     let mut listed = Vec::new();
     let mut foreseen = Vec::new();
     let mut added = std::collections::HashSet::new();
     let mut is_clean = true;
-    for (line, (card, details)) in (2..).zip(&second) {
+    for (line, (card, details)) in (2..).zip(&sent) {
         let id = format!("old-{line}");
         let entry = |result: &str| json!({ "line": line, "card_id": id, "customer": card.0, "result": result });
-        let is_conflict = second.iter().any(|other| other.0 == *card && other.1 != *details);
+        let copies = copies(&second, card);
+        let is_conflict = copies.iter().any(|other| other[0] == details[0] && *other != copies[0]);
         if is_conflict || (!details[0].is_empty() && details[0] < model[card][0]) {
             let why = if is_conflict {
                 "another line has this card with other details"
@@ -85,7 +97,7 @@ async fn check_pair(world: &World, client: &Client, seed: u64) {
             }
         }
         listed.extend((!changed.is_empty()).then(|| entry(&format!("changed: {}", changed.join(" ")))));
-        foreseen.extend(changed.contains(&"expiry").then(|| entry("changed: expiry")));
+        foreseen.extend((details[0] > before[card][0]).then(|| entry("changed: expiry")));
     }
     world.tally(&command(world, &format!("first-{seed}"), &first), true);
     let name = format!("second-{seed}");

@@ -50,6 +50,17 @@ pub struct ColumnOptions {
     /// Card verification codes, PINs and track data are refused even in a skipped column.
     #[arg(long, value_name = "COLUMN")]
     pub ignore_column: Vec<String>,
+    /// Letters to put before every subject, so that no customer number is mistaken for a card number.
+    #[arg(long, value_name = "LETTERS", value_parser = letters)]
+    pub subject_prefix: Option<String>,
+    /// Letters to put before every old card ID in the result files, so that none is mistaken for a card number.
+    #[arg(long, value_name = "LETTERS", value_parser = letters)]
+    pub card_id_prefix: Option<String>,
+}
+
+fn letters(text: &str) -> Result<String, &'static str> {
+    let is_word = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphabetic());
+    is_word.then(|| text.into()).ok_or("use only letters, because digits after `-` or `_` still look like a card")
 }
 
 impl ColumnOptions {

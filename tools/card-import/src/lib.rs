@@ -11,14 +11,17 @@
 
 mod backup;
 mod cells;
+mod check;
 mod columns;
 mod details;
 mod domain;
+mod duplicates;
 mod expiry;
 mod gpg;
 mod layout;
 mod line_error;
 mod lines;
+mod mapping;
 mod names;
 mod object;
 mod origin;
@@ -41,6 +44,7 @@ pub use gpg::cannot_run_gpg;
 use anyhow::Context as _;
 use backup::Backup;
 use columns::ColumnOptions;
+use duplicates::Duplicates;
 use records::Records;
 use result_files::ResultFile;
 use resume::{ImportIds, resume};
@@ -57,11 +61,12 @@ use tally_cli_support::output::{CommandOutput, Printer, Progress, UsageError};
 use tally_cli_support::profile::ProfileArg;
 use tally_client::{BoundCard, CardStream, Client, RequestParams};
 use tally_domain::time::parse_duration_ms;
+use tally_domain::token::Reuse;
 use tally_domain::{Digest, KeyName, RequestId, SecretBytes};
 use tally_tokenization::Call;
 use tally_tokenization::call::{Import as ImportIdentity, ROWS_MAX};
 use transfer::{Counts, stream_file};
-use update::Updater;
+use update::StoredCards;
 
 /// `tally token import`
 #[derive(Debug, clap::Args)]
@@ -77,16 +82,16 @@ pub struct Import {
     /// The name of the token domain. Needed without --dry-run.
     #[arg(long, value_name = "DOMAIN", required_unless_present = "dry_run")]
     domain: Option<KeyName>,
-    /// The CSV file to write line numbers and tokens to. Needed without --dry-run.
+    /// The CSV file to write line numbers and tokens to. Needed without --dry-run or --check.
     ///
     /// Its first line identifies the import. If the input has card IDs, a third column has them, and a fourth the
     /// customers, unless the file is Stripe's.
-    #[arg(long, value_name = "FILE", required_unless_present = "dry_run")]
+    #[arg(long, value_name = "FILE", required_unless_present_any = ["dry_run", "check"])]
     out: Option<PathBuf>,
-    /// The file in which rejected lines are reported. Needed without --dry-run.
+    /// The file in which rejected lines are reported. Needed without --dry-run or --check.
     ///
     /// Each entry has the line number, the error code and a description. It never includes the line's content.
-    #[arg(long, value_name = "FILE", required_unless_present = "dry_run")]
+    #[arg(long, value_name = "FILE", required_unless_present_any = ["dry_run", "check"])]
     rejects: Option<PathBuf>,
     /// A free-text note to record with the request in the audit logs.
     #[arg(long, default_value = "")]
@@ -106,6 +111,11 @@ pub struct Import {
     /// With --domain, the command also asks a node whether the domain stores subjects.
     #[arg(long)]
     dry_run: bool,
+    /// Check the --out file of an earlier import, and print each dead token with the right one. No card is stored.
+    ///
+    /// Pass that import's file and column options. This needs rules for `search_token` and `show_token`.
+    #[arg(long, value_name = "MAPPING", conflicts_with_all = ["out", "rejects", "update", "dry_run"])]
+    check: Option<PathBuf>,
 }
 
 /// A file after its first pass.
@@ -135,6 +145,10 @@ impl Import {
             Ok(UsageError(why)) => UsageError(format!("{file_name}: {why}. Nothing was sent")).into(),
             Err(error) => error.context(format!("cannot read {file_name}")),
         })?;
+        if let (Some(mapping), Some(domain)) = (&self.check, &self.domain) {
+            let stored = StoredCards { client: &profile.client()?, domain, note: &self.note, file: &surveyed };
+            return check::run(&stored, mapping).await;
+        }
         if self.dry_run {
             let domain_check = match &self.domain {
                 Some(domain) => Some(domain::check(domain, profile, &surveyed.survey).await?),
@@ -142,9 +156,9 @@ impl Import {
             };
             let mut updates = None;
             if let Some(domain) = self.domain.as_ref().filter(|_| self.update) {
-                let updater = Updater { client: &profile.client()?, domain, note: &self.note, file: &surveyed };
-                updater.check().await?;
-                updates = Some(updater.dry_run().await.context("cannot look up the cards with `search_token`")?);
+                let stored = StoredCards { client: &profile.client()?, domain, note: &self.note, file: &surveyed };
+                stored.check_updatable().await?;
+                updates = Some(stored.dry_run().await.context("cannot look up the cards with `search_token`")?);
             }
             return Ok(surveyed.survey.render_dry_run(&file_name, domain_check.as_ref(), updates.as_ref()));
         }
@@ -161,7 +175,12 @@ impl Import {
         let progress = (!source.is_encrypted()).then(|| Progress::counted("reading", bytes));
         let position = progress.as_ref().map(|(_, position)| position.clone()).unwrap_or_default();
         let (survey, seen) = first_pass(source.read(None, Command::new("gpg"), position)?, &self.said)?;
-        Ok(Surveyed { source, bytes, seen, survey })
+
+        let mut file = Surveyed { source, bytes, seen, survey };
+        if !file.survey.stats.seen.repeated.is_empty() {
+            file.survey.duplicates = Duplicates::find(file.records()?, &file.survey.parser, &file.survey.stats.seen)?;
+        }
+        Ok(file)
     }
 
     async fn send(
@@ -175,9 +194,9 @@ impl Import {
         let runs_path = runs::path(out_path);
         check_files([&self.file, &runs_path, rejects_path])
             .map_err(|_| UsageError(format!("the import writes {}; choose another --out", runs_path.display())))?;
-        let updater = Updater { client, domain, note: &self.note, file };
+        let stored = StoredCards { client, domain, note: &self.note, file };
         if self.update {
-            updater.check().await?;
+            stored.check_updatable().await?;
         }
         let (salted, unsalted) = identify(client, domain, &seen.digest, &self.said)?;
         let current = import_id(domain, &Digest::of(&salted.0), &self.said)?;
@@ -210,10 +229,13 @@ impl Import {
         if survey.stats.has_link_id && !stream.accepts_transaction_link_id() {
             return Err(domain::link_ids_unsupported_error(&survey.parser).into());
         }
+        // Copies that get a token each keep their own details.
+        let merges =
+            !survey.duplicates.cards.is_empty() && client.domain(domain).await?.reuse != Reuse::Random.as_str();
         let (progress, position) = Progress::counted(&format!("importing from line {}", last_done_line + 1), *bytes);
         let pass = source.read(Some(seen), Command::new("gpg"), position)?;
         let mut counts = Counts::default();
-        let outcome = stream_file(&mut stream, (pass, survey), &mut resumed, &mut counts).await;
+        let outcome = stream_file(&mut stream, (pass, survey), merges, &mut resumed, &mut counts).await;
         drop(progress);
         if let Err(error) = outcome.as_ref().map_err(|error| error.downcast_ref::<UsageError>())
             && let Some(UsageError(why)) = error
@@ -228,7 +250,7 @@ impl Import {
             let _progress = Progress::start("updating", None);
             // Updates follow the import, so a node that has lost lines has lost every update.
             list.cut_after(if counts.tokens > 0 { 0 } else { last_done_line });
-            let outcome = updater.run(&std::fs::read_to_string(out_path)?, &counts.new_lines, list).await;
+            let outcome = stored.update_all(&std::fs::read_to_string(out_path)?, &counts.new_lines, list).await;
             updates = Some(outcome.context("the update stopped; run the same command again to resume")?);
         }
         let home = client.endpoints().position(|endpoint| endpoint == stream.endpoint());
@@ -299,6 +321,9 @@ fn import_id(domain: &KeyName, source: &Digest, options: &ColumnOptions) -> anyh
         .field(&source.0);
     for (_, role, name) in options.all() {
         hash = hash.field(role.as_bytes()).field(name.as_bytes());
+    }
+    for (name, prefix) in [("subject-prefix", &options.subject_prefix), ("card-id-prefix", &options.card_id_prefix)] {
+        hash = prefix.iter().fold(hash, |hash, prefix| hash.field(name.as_bytes()).field(prefix.as_bytes()));
     }
     hash = options.expiry_format.into_iter().fold(hash, |hash, format| hash.field(&[format as u8]));
     hash.finish().0.get(..16).and_then(RequestId::from_slice).context("cannot derive the import ID")

@@ -44,8 +44,11 @@ pub enum LineError {
         kind: CellKind,
     },
     /// The subject is a card number, which must not be stored in plaintext.
-    #[error("the subject is a card number: use a customer ID instead")]
+    #[error("the subject is a card number, or looks like one: if it is a customer number, pass --subject-prefix c")]
     SubjectCard,
+    /// The prefix does not make the subject acceptable.
+    #[error("the card number is invalid or is in the subject, or the subject is damaged or too long for its prefix")]
+    PrefixedSubject,
     /// The subject was formatted as a float, so it would not match the same customer in other programs.
     #[error(
         "the subject ends in .0, which suggests that it was exported as a number: format the column as text or, if \
@@ -92,7 +95,10 @@ pub enum LineError {
     #[error("the transaction ID has lost its last digits: format the column as text and export it again")]
     TransactionIdTruncated,
     /// The card ID cannot be copied to the output file.
-    #[error("the card ID looks like a card number, has lost its last digits, or is not valid UTF-8")]
+    #[error(
+        "the card ID looks like a card number, has lost its last digits, or is not valid UTF-8: if it is a \
+         processor's reference, pass --card-id-prefix r"
+    )]
     CardId,
 }
 

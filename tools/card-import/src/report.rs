@@ -41,6 +41,12 @@ impl Survey {
         all.chain([role_line("ignored", Role::Ignored), lines, customers]).flatten().collect()
     }
 
+    /// Lists the lines of each card that the file has more than once.
+    pub fn duplicate_lines(&self) -> impl Iterator<Item = String> {
+        let cards = self.duplicates.cards.iter();
+        cards.map(|card| field("same card", format!("lines {:?}, the latest expiry date first", card.lines)))
+    }
+
     fn layout_name(&self) -> Option<&'static str> {
         let json = self.is_stripe_json.then_some("Stripe's JSON; a line number is the position of a card");
         json.or(self.parser.vendor().map(|vendor| vendor.name))
@@ -79,13 +85,14 @@ impl Survey {
         text.push(field("cards", format!("{}{masked}", self.stats.valid_cards())));
         text.push(field("invalid lines", rejected_count));
         text.extend(rejected_examples.iter().map(|(line, why)| field(&format!("  line {line}"), why)));
+        text.extend(self.duplicate_lines());
         text.extend(updates.iter().flat_map(|updates| updates.lines("a dry run compares only expiry dates")));
         text.extend(self.warnings().iter().map(|warning| field("warning", warning)));
         let document = json!({
             "without_card": self.stats.without_card, "updates": updates, "warnings": self.warnings(),
             "dry_run": true, "domain_checked": domain_check.is_some_and(|domain_check| domain_check.is_checked),
             "encoding": self.encoding.name(), "columns": self.columns(), "left_out": self.stats.skipped,
-            "cards": self.stats.valid_cards(), "wrong": rejected_count,
+            "cards": self.stats.valid_cards(), "wrong": rejected_count, "duplicates": self.duplicates.cards,
             "first": first.as_ref().map(|(line, card)| json!({ "line": line, "card": card })),
             "named": rejected_examples.iter().map(|(line, why)| json!({ "line": line, "why": why })).collect::<Vec<_>>(),
         });

@@ -7,7 +7,7 @@ use super::layout::Layout;
 use super::line_error::LineError;
 use super::names::{self, Role};
 use super::object::{Object, Value};
-use super::origin::is_safe_id;
+use super::origin::safe_id;
 use super::vendors::Vendor;
 use tally_cli_support::output::UsageError;
 use tally_domain::Subject;
@@ -273,8 +273,19 @@ impl RowParser {
     fn card(&self, number: PanCell, subject: Option<Subject>, detail: impl Fn(Role) -> details::Text) -> ParsedLine {
         let text = subject.as_ref().map_or("", Subject::as_str);
         let is_fraction = |whole: &str| !whole.is_empty() && whole.bytes().all(|b| b.is_ascii_digit());
+        let subject = match self.options.subject_prefix.as_deref().filter(|_| subject.is_some()) {
+            None if contains_pan(text.as_bytes()) => return ParsedLine::Rejected(LineError::SubjectCard),
+            None => subject.clone(),
+            prefix => match safe_id(prefix, text, &number).and_then(|id| Subject::parse(&id).ok()) {
+                // The truncation is counted and reported below.
+                None if matches!(number, PanCell::Truncated) => None,
+                None => return ParsedLine::Rejected(LineError::PrefixedSubject),
+                prefixed => prefixed,
+            },
+        };
+
+        let id_prefix = self.options.card_id_prefix.as_deref();
         match number {
-            _ if contains_pan(text.as_bytes()) => ParsedLine::Rejected(LineError::SubjectCard),
             _ if !self.is_subject_explicit() && text.strip_suffix(".0").is_some_and(is_fraction) => {
                 ParsedLine::Rejected(LineError::SubjectFraction)
             }
@@ -283,7 +294,9 @@ impl RowParser {
                 ParsedLine::Rejected(LineError::Truncated)
             }
             number => match (detail(Role::CardId), details::read(&detail, &number, self.options.expiry_format)) {
-                (Ok(Some(id)), _) if matches!(number, PanCell::Card(_)) && !is_safe_id(&id, &number) => {
+                (Ok(Some(id)), _)
+                    if matches!(number, PanCell::Card(_)) && safe_id(id_prefix, &id, &number).is_none() =>
+                {
                     ParsedLine::Rejected(LineError::CardId)
                 }
                 (Ok(_), Ok(details)) => ParsedLine::Card(Card { number, subject, details }),

@@ -53,6 +53,7 @@ impl Summary {
                 format!("{known}; their stored details were not changed (see --update)"),
             ));
         }
+        text.extend(survey.duplicate_lines());
         text.extend(survey.column_lines());
         text.push(field("backup", backup.as_str()));
         let warnings = [self.warnings(), survey.warnings()].concat();
@@ -63,7 +64,7 @@ impl Summary {
             "rejected": rejected, "lines_before": resumed.last_done_line,
             "columns": survey.columns(), "left_out": survey.stats.skipped,
             "backup": backup.as_str(), "void": resumed.void, "warnings": warnings,
-            "without_card": survey.stats.without_card, "updates": updates,
+            "without_card": survey.stats.without_card, "updates": updates, "duplicates": survey.duplicates.cards,
         });
         CommandOutput::with_exit(exit, text.join("\n"), document)
     }

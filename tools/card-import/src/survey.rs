@@ -3,15 +3,18 @@
 
 use super::cells::{CellKind, PanCell, classify, looks_truncated, may_be_truncated};
 use super::columns::{ColumnOptions, option, with_line_number};
+use super::duplicates::{Duplicates, SeenCards};
 use super::layout::{HeaderScanner, Layout};
 use super::line_error::LineError;
 use super::lines::{Encoding, Line};
+use super::names::Role;
 use super::records::Records;
 use super::rows::{ParsedLine, RowParser, object_in_file};
 use std::fmt::Display;
 use std::io;
 use tally_cli_support::output::UsageError;
 use tally_tokenization::pan::{Form, RevealedPan};
+use tally_tokenization::plaintext::contains_pan;
 
 /// An unnamed second column is refused if it has fewer than one plausible customer number per this many suspicious
 /// cells. A cell is suspicious if it looks like a verification code, expiry date or card brand. With this ratio, a few
@@ -20,6 +23,9 @@ const SUSPICIOUS_RATIO: u64 = 20;
 
 /// The number of significant digits that spreadsheets keep.
 const SPREADSHEET_DIGITS: usize = 15;
+
+/// One ID in ten passes for a card number by chance. If most do, and more than this many, they are card numbers.
+const CARD_LIKE_IDS_MAX: u64 = 10;
 
 /// The maximum number of lines that a dry run lists.
 const LISTED_MAX: usize = 10;
@@ -36,6 +42,8 @@ pub struct Survey {
     pub lines: u64,
     /// Statistics about the lines.
     pub stats: LineStats,
+    /// A further pass finds them, if this one has seen a card twice.
+    pub duplicates: Duplicates,
     /// Whether the separator was detected only inside the table, so that earlier lines may have been counted
     /// differently.
     pub separator_found_late: bool,
@@ -46,6 +54,7 @@ pub struct Survey {
 pub struct LineStats {
     /// The number of rows that will be sent.
     pub cards: u64,
+    pub seen: SeenCards,
     /// The line number and masked PAN of the first valid card.
     pub first_valid_card: Option<(u64, String)>,
     /// The number of lines that will be rejected.
@@ -57,6 +66,8 @@ pub struct LineStats {
     /// The number of rows that will be sent although their card number is invalid.
     invalid_pans: u64,
     subjects: u64,
+    /// The number of lines with an ID that would be taken for a card number without its prefix.
+    card_like_ids: u64,
     /// Whether any card has an expiry date, a holder name or a transaction ID.
     pub has_details: bool,
     pub has_expiry: bool,
@@ -168,7 +179,7 @@ impl LineStats {
         self.subjects > 0
     }
 
-    fn count(&mut self, number: u64, parsed_line: ParsedLine, by_position: bool) {
+    fn count(&mut self, number: u64, parsed_line: ParsedLine, by_position: bool, options: &ColumnOptions) {
         match parsed_line {
             ParsedLine::Empty => {}
             ParsedLine::Customer => self.without_card += 1,
@@ -179,14 +190,17 @@ impl LineStats {
             }
             ParsedLine::Card(card) => {
                 self.cards += 1;
+                self.seen.add(&card);
                 self.has_details |= !card.details.is_empty();
                 self.has_expiry |= card.details.expiry.is_some();
                 self.has_link_id |= card.details.transaction_link_id.is_some();
                 self.subjects += u64::from(card.subject.is_some());
                 if let Some(subject) = &card.subject {
-                    self.count_subject(number, subject.as_str());
+                    let prefix = options.subject_prefix.as_deref().unwrap_or_default();
+                    let cell = subject.as_str().strip_prefix(prefix).unwrap_or_default();
+                    self.count_subject(number, cell);
                     if by_position {
-                        self.cell_kinds.count(classify(subject.as_str()));
+                        self.cell_kinds.count(classify(cell));
                     }
                 }
                 match card.number {
@@ -277,6 +291,11 @@ impl LineStats {
     fn validate(mut self, parser: &RowParser) -> Result<Self, UsageError> {
         self.cell_kinds.check()?;
         self.check_subjects(parser)?;
+        if self.card_like_ids > CARD_LIKE_IDS_MAX.max(self.cards / 2) {
+            return Err(UsageError(
+                "most IDs are card numbers, which a prefix must not hide: check the columns".into(),
+            ));
+        }
         let above = std::mem::take(&mut self.first_lines_above_table);
         if parser.layout.as_ref().is_some_and(Layout::has_headings) {
             self.skipped.extend(above);
@@ -310,6 +329,12 @@ impl LineStats {
     }
 }
 
+fn has_card_like_id(parser: &RowParser, line: &str) -> bool {
+    let is_card_like = |role| parser.cell(line, role).is_some_and(|id| contains_pan(id.as_bytes()));
+    (parser.options.subject_prefix.is_some() && is_card_like(Role::Subject))
+        || (parser.options.card_id_prefix.is_some() && is_card_like(Role::CardId))
+}
+
 /// Reads a file to its end.
 ///
 /// # Errors
@@ -332,7 +357,9 @@ pub fn survey(source: impl io::Read, options: &ColumnOptions) -> anyhow::Result<
         let by_position = !is_object && parser.layout.as_ref().is_some_and(|layout| layout.is_subject_by_position);
         // The headings of a converted JSON file are not a line of that file.
         if number > 0 {
-            stats.count(number, parser.line(number, text).map_err(|why| with_line_number(number, why))?, by_position);
+            let parsed_line = parser.line(number, text).map_err(|why| with_line_number(number, why))?;
+            stats.count(number, parsed_line, by_position, options);
+            stats.card_like_ids += u64::from(has_card_like_id(&parser, text.unwrap_or_default()));
         }
     }
     let stats = stats.validate(&parser)?;
@@ -345,6 +372,7 @@ pub fn survey(source: impl io::Read, options: &ColumnOptions) -> anyhow::Result<
         encoding,
         lines: lines_read,
         stats,
+        duplicates: Duplicates::default(),
         separator_found_late,
     })
 }

@@ -2,6 +2,7 @@
 
 mod encrypted;
 mod migration;
+mod repairs;
 mod resuming;
 
 use super::lines::Line;

@@ -51,6 +51,7 @@ pub fn to_row(card: Card, line: u64) -> (CardRow, CardDetails) {
 pub async fn stream_file(
     stream: &mut CardStream,
     (source, survey): (impl Read, &Survey),
+    merges_copies: bool,
     &mut Resumed { ref mut out, ref mut rejects, last_done_line, .. }: &mut Resumed,
     counts: &mut Counts,
 ) -> anyhow::Result<()> {
@@ -76,6 +77,7 @@ pub async fn stream_file(
                     ParsedLine::Empty | ParsedLine::Skipped | ParsedLine::Customer => {}
                     ParsedLine::Card(card) => {
                         message.sent_lines.push(origin);
+                        let card = if merges_copies { survey.duplicates.merged(number, card) } else { card };
                         rows.push(to_row(card, number));
                     }
                     ParsedLine::Rejected(why) => message.rejected_lines.push((origin, why)),

@@ -3,19 +3,17 @@
 //! Only the expiry date can be read without `reveal`. The other details are sent, and the node says which it changed.
 
 use super::Surveyed;
-use super::cells::PanCell;
 use super::origin::Origin;
 use super::result_files::{ResultFile, input_line};
 use super::rows::Card;
 use super::transfer::to_row;
 use anyhow::ensure;
 use std::cmp::Ordering;
-use std::collections::{HashMap, HashSet};
-use std::hash::{BuildHasher as _, RandomState};
+use std::collections::HashMap;
 use std::io::Write as _;
 use tally_cli_support::output::UsageError;
 use tally_client::cards::{CardDetails, CardInfo, CardUpdate};
-use tally_client::{BoundCard, Client, ClientError, RequestParams};
+use tally_client::{BoundCard, CardRow, Client, ClientError, RequestParams};
 use tally_domain::token::{CardToken, Reuse};
 use tally_domain::{KeyName, Reason, Subject};
 use tally_tokenization::Call;
@@ -64,16 +62,17 @@ impl Updates {
     }
 }
 
-pub struct Updater<'a> {
+/// The cards of a file, as a domain has them.
+pub struct StoredCards<'a> {
     pub client: &'a Client,
     pub domain: &'a KeyName,
     pub note: &'a str,
     pub file: &'a Surveyed,
 }
 
-impl Updater<'_> {
+impl StoredCards<'_> {
     /// Fails unless the home node would update cards. It checks the rules and the edition before it looks for a token.
-    pub async fn check(&self) -> anyhow::Result<()> {
+    pub async fn check_updatable(&self) -> anyhow::Result<()> {
         // This comes first, so that an outage is not blamed on the rules.
         let reuse = self.client.domain(self.domain).await?.reuse;
         let token = CardToken::parse("import-check")?;
@@ -90,21 +89,19 @@ impl Updater<'_> {
 
     /// Lists the new cards and the expiry dates that would change. It searches, because tokenizing would store cards.
     pub async fn dry_run(&self) -> anyhow::Result<Updates> {
-        let conflicts = conflicting_lines(self.file)?;
         let mut updates = Updates::default();
         let mut records = self.file.records()?;
         while let Some((origin, card)) = records.next_card(&self.file.survey.parser)? {
-            if conflicts.contains(&origin.line) {
+            if self.file.survey.duplicates.is_ambiguous(origin.line) {
                 updates.add(origin, &CONFLICT);
                 continue;
             }
-            let (row, details) = to_row(card, origin.line);
-            let bound = BoundCard::with_random_salt(row.number, row.subject.clone())?;
-            let search = self.client.sign_intent(self.params(Call::Search { card: bound.commitment() }))?;
+            let (row, details) = to_row(self.file.survey.duplicates.merged(origin.line, card), origin.line);
+            let subject = row.subject.clone();
             let mut outcome = Outcome::Added;
-            for token in self.client.search(&search, &bound).await?.tokens {
+            for token in self.search(row).await? {
                 let stored = self.show(&token).await?;
-                let is_same_card = stored.token.subject.as_deref() == row.subject.as_ref().map(Subject::as_str);
+                let is_same_card = stored.token.subject.as_deref() == subject.as_ref().map(Subject::as_str);
                 if is_same_card && stored.token.state == "active" {
                     outcome = compare_expiry(&details, &stored);
                     break;
@@ -118,10 +115,9 @@ impl Updater<'_> {
     }
 
     /// Updates the cards in the text of the output file, except those of `new_lines` and those that `list` already has.
-    pub async fn run(&self, output: &str, new_lines: &[u64], list: ResultFile) -> anyhow::Result<Updates> {
+    pub async fn update_all(&self, output: &str, new_lines: &[u64], list: ResultFile) -> anyhow::Result<Updates> {
         let tokens: HashMap<u64, &str> =
             output.lines().filter_map(|entry| input_line(entry).zip(entry.split(',').nth(1))).collect();
-        let conflicts = conflicting_lines(self.file)?;
         let results = list.entries.lines().filter_map(|entry| entry.split(',').nth(2));
         let skipped = results.filter(|result| result.starts_with("skipped: ")).count();
         let mut updates = Updates { cards: Vec::new(), skipped };
@@ -134,7 +130,8 @@ impl Updater<'_> {
             let Some(token) = tokens.get(&line).filter(|_| line > last_done_line) else { continue };
             // If the response is lost, this half of the entry tells the next run so.
             write!(list, "{line},{token},")?;
-            let outcome = match conflicts.contains(&line) {
+            let card = self.file.survey.duplicates.merged(line, card);
+            let outcome = match self.file.survey.duplicates.is_ambiguous(line) {
                 true => CONFLICT,
                 false if new_lines.binary_search(&line).is_ok() => Outcome::Added,
                 false => match self.update(&CardToken::parse(token)?, card).await {
@@ -176,7 +173,13 @@ impl Updater<'_> {
         Ok(if changed.is_empty() { Outcome::Unchanged } else { Outcome::Changed(changed.join(" ")) })
     }
 
-    async fn show(&self, token: &CardToken) -> Result<CardInfo, ClientError> {
+    pub async fn search(&self, row: CardRow) -> Result<Vec<CardToken>, ClientError> {
+        let bound = BoundCard::with_random_salt(row.number, row.subject)?;
+        let intent = self.client.sign_intent(self.params(Call::Search { card: bound.commitment() }))?;
+        Ok(self.client.search(&intent, &bound).await?.tokens)
+    }
+
+    pub async fn show(&self, token: &CardToken) -> Result<CardInfo, ClientError> {
         self.client.card(&self.client.sign_intent(self.params(Call::Show { token: token.clone() }))?).await
     }
 
@@ -185,7 +188,7 @@ impl Updater<'_> {
     }
 }
 
-fn reason(error: &ClientError) -> Option<Reason> {
+pub fn reason(error: &ClientError) -> Option<Reason> {
     Some(error.refused()?.reason)
 }
 
@@ -196,19 +199,4 @@ fn compare_expiry(details: &CardDetails, stored: &CardInfo) -> Outcome {
         Ordering::Less if details.expiry.is_some() => Outcome::Skipped("the stored expiry date is later"),
         Ordering::Less | Ordering::Equal => Outcome::Unchanged,
     }
-}
-
-/// Returns the lines of cards that occur again with other details. Nothing says which of them is the newer one.
-fn conflicting_lines(file: &Surveyed) -> anyhow::Result<HashSet<u64>> {
-    // Keyed hashes keep the numbers and names out of memory.
-    let key = RandomState::new();
-    let mut cards: HashMap<u64, HashMap<u64, Vec<u64>>> = HashMap::new();
-    let mut records = file.records()?;
-    while let Some((origin, Card { number, subject, details })) = records.next_card(&file.survey.parser)? {
-        let PanCell::Card(pan) = number else { continue };
-        let texts = [&details.holder, &details.transaction_id, &details.transaction_link_id].map(Option::as_deref);
-        let versions = cards.entry(key.hash_one((pan.expose(), subject))).or_default();
-        versions.entry(key.hash_one((&details.expiry, texts))).or_default().push(origin.line);
-    }
-    Ok(cards.into_values().filter(|versions| versions.len() > 1).flat_map(HashMap::into_values).flatten().collect())
 }

@@ -154,6 +154,7 @@ fn every_option_gives_the_import_id_that_0_4_0_gives() {
             card_id_column: Some("9".into()),
             ignore_column: vec!["10".into()],
             expiry_format: Some(format),
+            ..Default::default()
         };
         let id = crate::import_id(&crate::KeyName::parse("cards").unwrap(), &crate::Digest([7; 32]), &options);
         assert_eq!(id.unwrap().to_string(), expected);
