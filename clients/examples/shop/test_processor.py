@@ -5,167 +5,78 @@ import json
 import re
 import secrets
 import ssl
-from dataclasses import asdict, dataclass, field
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import asdict
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from threading import Lock, Thread
-from typing import Any, Literal
+from threading import Lock, Thread, Timer
 from urllib.parse import parse_qsl, urlencode
 
-Json = dict[str, Any]
-Reply = tuple[int, object]  # A status, and HTML or a value for JSON.
+import test_processor_adyen as adyen
+import test_processor_books as books
+import test_processor_stripe as stripe
+import test_processor_webhooks as webhooks
+from test_processor_cards import DROPPED, NOT_AUTHENTICATED, Reply, adyen_error, stripe_error
 
-DECLINED = "4000000000000002"
-CHALLENGED = ("4000000000003220", "5454545454545454")
-FAULTS: dict[str, Reply] = {"4000000000000119": (200, "<p>Unreadable"), "4000000000005126": (500, {})}
-PADDING = "A" * 4096  # Adyen's address can exceed an ordinary response field.
 CHALLENGE = """<!doctype html><html lang="en"><meta name="viewport" content="width=device-width"><title>Test bank</title>
     <body style="font-family: sans-serif; text-align: center"><h1>Test bank</h1><p>This is a 3-D Secure challenge.
     <form method="post"><button name="result" value="pass">Pass</button> <button name="result" value="fail">Fail</button>"""
-
-
-@dataclass
-class Charge:
-    processor: str
-    reference: str
-    amount: int
-    currency: str
-    holder_present: bool
-    return_url: str
-    transaction_id: str  # Issued if the holder is present, and received otherwise. So is the next.
-    transaction_link_id: str = ""
-    last4: str = ""
-    state: Literal["paid", "declined", "challenged"] = "paid"
-    id: str = field(default_factory=lambda: "P" + secrets.token_hex(8))
-
-
-charges: dict[str, Charge] = {}
-replies: dict[str, Reply] = {}  # By path and idempotency key.
 lock = Lock()
 
 
-def require(members: Json, names: str, pattern: str = "{}") -> None:
-    for name in map(pattern.format, names.split()):
-        if name not in members:
-            raise KeyError(name)
+@contextmanager
+def open_books() -> Iterator[None]:
+    """Announces changes only after unlocking, because a shop may call back while it handles a webhook."""
+    with lock:
+        yield
+        changes, books.changes = books.changes, []
+    for charge in changes:
+        if charge.state == "pending":
+            Timer(webhooks.DELAY_SECONDS, end_pending, [books.charges[charge.id]]).start()
+        elif charge.state in ("paid", "declined", "cancelled") and options.webhook_url:
+            webhooks.announce(charge, options.webhook_url, WEBHOOK_SECRET)
 
 
-def error(status: int, code: str, message: str) -> Reply:
-    return status, {"error": {"code": code, "message": message}, "errorCode": code, "message": message}
-
-
-def authorise(charge: Charge, number: str) -> None:
-    charge.last4 = number[-4:]
-    if charge.holder_present:
-        charge.transaction_id = "N" + secrets.token_hex(4)
-        charge.transaction_link_id = "L" + secrets.token_hex(11)[1:] if number.startswith(("2", "5")) else ""
-    if number == DECLINED:
-        charge.state = "declined"
-    elif number in CHALLENGED and charge.holder_present:
-        charge.state = "challenged" if charge.return_url else "declined"
-    charges[charge.id] = charge
-
-
-def stripe_pay(form: Json) -> Reply:
-    require(form, "confirm payment_method_data[type]")
-    require(form, "exp_month exp_year", "payment_method_data[card][{}]")
-    number = form["payment_method_data[card][number]"]
-    charge = Charge(
-        "stripe",
-        form.get("metadata[reference]", ""),
-        int(form["amount"]),
-        form["currency"].upper(),
-        form.get("off_session") != "true",
-        form.get("return_url", ""),
-        form.get("payment_method_options[card][mit_exemption][network_transaction_id]", ""),
-    )
-    authorise(charge, number)
-    if charge.state == "declined":
-        return 402, {"error": {"type": "card_error", "code": "card_declined", "message": "Your card was declined."}}
-    return FAULTS.get(number) or stripe_intent(charge, "latest_charge" in form.values())
-
-
-def stripe_intent(charge: Charge, expand: bool) -> Reply:
-    intent: Json = {"id": f"pi_{charge.id}", "amount": charge.amount, "currency": charge.currency.lower()}
-    intent.update(status="requires_payment_method", metadata={"reference": charge.reference}, latest_charge=None)
-    if charge.state == "challenged":
-        action = {"type": "redirect_to_url", "redirect_to_url": {"url": f"{PAGES}/challenge/{charge.id}"}}
-        intent.update(status="requires_action", next_action=action)
-    elif charge.state == "paid":
-        card = {"network_transaction_id": charge.transaction_id, "transaction_link_id": charge.transaction_link_id}
-        details = {"payment_method_details": {"card": {name: value or None for name, value in card.items()}}}
-        intent.update(status="succeeded", latest_charge=details if expand else f"ch_{charge.id}")
-    return 200, intent
-
-
-def adyen_pay(body: Json) -> Reply:
-    card = body["paymentMethod"]
-    holder_present = body.get("shopperInteraction") != "ContAuth"
-    require(card, "type expiryMonth expiryYear")
-    require(body, "merchantAccount returnUrl")
-    if not holder_present:
-        require(body, "shopperReference recurringProcessingModel")
-    charge = Charge(
-        "adyen",
-        body["reference"],
-        int(body["amount"]["value"]),
-        body["amount"]["currency"],
-        holder_present,
-        body["returnUrl"] if "browserInfo" in body else "",
-        "" if holder_present else card["networkPaymentReference"],
-        body.get("additionalData", {}).get("transactionLinkId", ""),
-    )
-    authorise(charge, card["number"])
-    return FAULTS.get(card["number"]) or adyen_payment(charge)
-
-
-def adyen_payment(charge: Charge) -> Reply:
-    if charge.state == "challenged":
-        action = {"type": "redirect", "method": "GET", "url": f"{PAGES}/challenge/{charge.id}?MD={PADDING}"}
-        return 200, {"resultCode": "RedirectShopper", "action": action}
-    payment: Json = {"pspReference": charge.id, "merchantReference": charge.reference}
-    if charge.state != "paid":
-        return 200, payment | {"resultCode": "Refused", "refusalReason": "Refused"}
-    ids = {"networkTxReference": charge.transaction_id, "transactionLinkId": charge.transaction_link_id}
-    payment["additionalData"] = {name: value for name, value in ids.items() if value}
-    return 200, payment | {"resultCode": "Authorised", "amount": {"value": charge.amount, "currency": charge.currency}}
-
-
-def api(request: str, body: str) -> Reply:
-    if request == "POST /v1/payment_intents":
-        return stripe_pay(dict(parse_qsl(body)))
-    if request == "POST /v72/payments":
-        return adyen_pay(json.loads(body))
-    if request == "POST /v72/payments/details":
-        charge = charges.get(json.loads(body)["details"]["redirectResult"].partition("!")[0])
-        return adyen_payment(charge) if charge else error(422, "invalid_request", "Unknown redirectResult.")
-    for charge in charges.values():
-        if request.partition("?")[0] == f"GET /v1/payment_intents/pi_{charge.id}":
-            return stripe_intent(charge, "=latest_charge" in request)
-    return error(404, "resource_missing", "The test processor has no such call or payment.")
+def end_pending(charge: books.Charge) -> None:
+    with open_books():
+        books.move(charge, "declined" if charge.behaviour.quirk == "fails_later" else "paid")
 
 
 def page(request: str, body: str) -> Reply:
-    if request == "GET /charges":
-        return 200, [asdict(charge) for charge in charges.values()]
+    form = dict(parse_qsl(body))
+    if request in ("GET /charges", "GET /received"):
+        entries = books.received if request == "GET /received" else books.charges.values()
+        return Reply(200, [asdict(entry) for entry in entries])
+    if request in ("GET /controls", "POST /controls"):
+        books.controls.update(form)
+        return Reply(200, {"undelivered": len(webhooks.undelivered)})
+
     match = re.match(r"(GET|POST) /challenge/(\w+)", request)
-    if not match or not (charge := charges.get(match[2])):
-        return 404, "<p>Not found."
-    if match[1] == "GET":
-        return 200, CHALLENGE
+    if not match or not (charge := books.charges.get(match[2])):
+        return Reply(404, "<p>Not found.")
+    if "result" not in form:
+        is_complete = charge.processor == "stripe" or "?MD=" in request or form.keys() >= {"MD", "PaReq", "TermUrl"}
+        return Reply(200, CHALLENGE) if is_complete else Reply(400, "<p>The redirect's data is missing.")
     if charge.state == "challenged":
-        charge.state = "paid" if body == "result=pass" else "declined"
-    result = f"{charge.id}!{secrets.token_hex(8)}"  # Like Adyen's, it needs URL decoding.
-    query = {"payment_intent": f"pi_{charge.id}"} if charge.processor == "stripe" else {"redirectResult": result}
-    return 303, charge.return_url + ("&" if "?" in charge.return_url else "?") + urlencode(query)
+        books.move(charge, "paid" if form["result"] == "pass" else "declined", NOT_AUTHENTICATED)
+
+    query = {"redirectResult": f"{charge.id}!{secrets.token_hex(8)}"}  # Like Adyen's, it needs URL decoding.
+    if charge.processor == "stripe":
+        intent = stripe.intent(charge)
+        query = {intent["object"]: intent["id"]}
+    return Reply(303, charge.return_url + ("&" if "?" in charge.return_url else "?") + urlencode(query))
 
 
 class Handler(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         request = f"{self.command} {self.path}"
         body = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode(errors="replace")
-        with lock:
+        with open_books():
             status, reply = self.call(request, body) if self.server is api_server else page(request, body)
+        if status == DROPPED.status:
+            return
+
         content = (reply if isinstance(reply, str) else json.dumps(reply, indent=2)).encode()
         self.send_response(status)
         self.send_header("Content-Type", "text/html" if isinstance(reply, str) else "application/json")
@@ -181,14 +92,17 @@ class Handler(BaseHTTPRequestHandler):
         is_stripe = self.path.startswith("/v1/")
         credential = ("authorization", f"Bearer {SECRET}") if is_stripe else ("x-api-key", SECRET)
         if credential not in ((name.lower(), value) for name, value in self.headers.items()):
-            return error(401, "unauthorized", "The API key is wrong.")
-        key = f"{request} {self.headers['Idempotency-Key'] or secrets.token_hex()}"
+            return stripe_error(401) if is_stripe else adyen_error(401, "000", "security")
+
+        key = self.headers["Idempotency-Key"] or secrets.token_hex()
         try:
-            return replies.get(key) or replies.setdefault(key, api(request, body))
-        except KeyError as name:
-            return error(400 if is_stripe else 422, "parameter_missing", f"The member {name} is missing.")
+            return stripe.call(request, body, key) if is_stripe else adyen.call(request, body, key)
+        except (KeyError, books.InvalidMember) as error:
+            message = f"The member {error.args[0]} is missing or invalid."
+            code = "parameter_missing" if isinstance(error, KeyError) else ""
+            return stripe_error(400, code, message=message) if is_stripe else adyen_error(422, "187", message=message)
         except (ValueError, TypeError, AttributeError):  # Their messages could quote a card.
-            return error(400, "invalid_request", "The body is malformed.")
+            return stripe_error(400) if is_stripe else adyen_error(400, "702")
 
     def log_message(self, format: str, *args: object) -> None:
         """Logs nothing, because a mistaken request could have a card in its first line."""
@@ -197,13 +111,19 @@ class Handler(BaseHTTPRequestHandler):
 parser = argparse.ArgumentParser(description=__doc__)
 for option in ("--port", "--pages-port", "--cert", "--key", "--secret-file"):
     parser.add_argument(option, required=True)
+parser.add_argument("--webhook-url", help="an http:// address, to which /stripe or /adyen is added")
+parser.add_argument("--webhook-secret-file", help="holds 64 hexadecimal digits")
 options = parser.parse_args()
+if options.webhook_url and not (options.webhook_url.startswith("http://") and options.webhook_secret_file):
+    parser.error("--webhook-url needs an http:// address and --webhook-secret-file")
+WEBHOOK_SECRET = Path(options.webhook_secret_file).read_text("utf-8-sig").strip() if options.webhook_url else ""
 SECRET = Path(options.secret_file).read_text("utf-8-sig").strip()
-PAGES = f"http://127.0.0.1:{options.pages_port}"
+books.pages_url = f"http://127.0.0.1:{options.pages_port}"
+
 tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
 tls.load_cert_chain(options.cert, options.key)
 api_server = ThreadingHTTPServer(("127.0.0.1", int(options.port)), Handler)
 api_server.socket = tls.wrap_socket(api_server.socket, server_side=True, do_handshake_on_connect=False)
 Thread(target=ThreadingHTTPServer(("127.0.0.1", int(options.pages_port)), Handler).serve_forever, daemon=True).start()
-print(f"The test processor lists its charges at {PAGES}/charges", flush=True)
+print(f"The test processor lists its charges at {books.pages_url}/charges", flush=True)
 api_server.serve_forever()
