@@ -23,7 +23,8 @@ const textDigitsMin = 13
 const prefixAdvice = "Write any other number directly after a letter and without separators, as in c1234"
 
 var (
-	cardGroups = regexp.MustCompile(`^([0-9]+|[0-9]{2,6}([ -][0-9]{2,6})+)$`)
+	// Digits, alone or in groups between the spaces and dashes of pasted text.
+	cardGroups = regexp.MustCompile(`^([0-9]+|[0-9]{2,6}([ \x{a0}\x{202f}\x{2010}-\x{2015}-][0-9]{2,6})+)$`)
 	cardDigits = regexp.MustCompile(`^[0-9]{12,19}$`)
 	// The form of a card token, and of a token domain, a subject and a purpose.
 	cardName = regexp.MustCompile(`^[A-Za-z0-9._-]{1,64}$`)
@@ -169,7 +170,9 @@ type TicketOptions struct {
 	Holder, CVV string
 	// Token makes the form ask only for the CVV of this saved card.
 	Token string
-	_     struct{}
+	// KeepDetails gives a card that is already saved only its CVV, so that a typo cannot replace its other details.
+	KeepDetails bool
+	_           struct{}
 }
 
 // TicketWith is like [Client.Ticket], and also chooses the form's fields.
@@ -186,9 +189,9 @@ func (c *Client) TicketWith(form, domain, subject string, o TicketOptions) (Secr
 	ticket := map[string]any{
 		"id": NewRequestID(), "audience": form, "domain": domain, "subject": subject,
 		"expires_at_ms": c.now().Add(ticketLifetime).UnixMilli(),
-		"return_url":    o.ReturnURL, "holder": o.Holder, "cvv": o.CVV, "token": o.Token,
+		"return_url":    o.ReturnURL, "holder": o.Holder, "cvv": o.CVV, "token": o.Token, "keep_details": o.KeepDetails,
 	}
-	maps.DeleteFunc(ticket, func(_ string, value any) bool { return value == "" })
+	maps.DeleteFunc(ticket, func(_ string, value any) bool { return value == "" || value == false })
 	payload, err := json.Marshal(ticket)
 	if err != nil {
 		return Secret{}, err

@@ -52,6 +52,7 @@ type Forwarded struct {
 	// status. Edition 4 returns [ErrForwardInDoubt] instead.
 	Unreadable     string
 	IdempotencyKey string
+	CVVSent        OptionalBool
 }
 
 // SignForward signs a forward, and sends nothing. Signing the same arguments and request ID again gives the same intent
@@ -154,6 +155,6 @@ func (c *Client) Forward(ctx context.Context, signed *SignedForward, opts ...Opt
 	return &Forwarded{
 		RequestID: signed.RequestID, Rule: response.Text("rule"), Status: int(status), Fields: fields,
 		Withheld: response.Texts("withheld"), Unreadable: response.Text("unreadable"),
-		IdempotencyKey: response.Text("idempotency_key"),
+		IdempotencyKey: response.Text("idempotency_key"), CVVSent: optionalBool(response, "cvv_sent"),
 	}, nil
 }

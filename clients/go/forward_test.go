@@ -38,3 +38,18 @@ func TestConcurrentCallsSignOneForward(t *testing.T) {
 	first := <-requests
 	testnode.Equal(t, "the requests are equal", bytes.Equal(first, <-requests), true)
 }
+
+func TestWhatAnOlderNodeLeavesOutIsNotFalse(t *testing.T) {
+	for _, said := range []tigertally.OptionalBool{{Value: true, Known: true}, {Known: true}, {}} {
+		response, card := fields{"status": 200}, fields{"token": "tok_1"}
+		if said.Known {
+			response["cvv_sent"], card["has_transaction_id"] = said.Value, said.Value
+		}
+		client := scripted(t, func(c call) (fields, error) {
+			return map[string]fields{"Forward": response, "GetToken": {"token": card}}[c.Method], nil
+		})
+		signed := must(client.SignForward(tigertally.ForwardParams{Domain: "cards", Token: "tok_1", Route: "pay"}))
+		testnode.Equal(t, "CVVSent", must(client.Forward(t.Context(), signed)).CVVSent, said)
+		testnode.Equal(t, "HasTransactionID", must(client.ShowToken(t.Context(), "cards", "tok_1")).HasTransactionID, said)
+	}
+}

@@ -10,10 +10,18 @@ import (
 // The largest page that nodes return.
 const pageMax = 100
 
+// OptionalBool is a fact that nodes of 0.4.0 and earlier do not report. Unlike a pointer, it compares by value.
+type OptionalBool struct{ Value, Known bool }
+
+func optionalBool(m contract.Message, name string) OptionalBool {
+	return OptionalBool{Value: m.Bool(name), Known: m.Has(name)}
+}
+
 // TokenInfo is a saved card (TokenInfo in token.proto). A deleted one has the state "shredded", and no details.
 type TokenInfo struct {
 	Token, State, Brand, BIN, Last4, Subject, CardExpiry string
 	Revision                                             uint32
+	HasTransactionID                                     OptionalBool
 	_                                                    struct{} // Forbids unkeyed literals, so that fields can be added.
 }
 
@@ -159,5 +167,6 @@ func tokenInfo(m contract.Message) *TokenInfo {
 	return &TokenInfo{
 		Token: m.Text("token"), State: m.Text("state"), Brand: m.Text("brand"), BIN: m.Text("bin"), Last4: m.Text("last4"),
 		Subject: m.Text("subject"), CardExpiry: m.Text("card_expiry"), Revision: uint32(m.Uint("revision")),
+		HasTransactionID: optionalBool(m, "has_transaction_id"),
 	}
 }

@@ -230,7 +230,8 @@ class Calls(AgentTest):
 
     def test_a_ticket_has_the_given_members_and_the_signature_of_the_client(self) -> None:
         common = {"audience": FORM, "subject": "ada"}
-        for members in ({}, {"holder": "none", "cvv": "optional", "return_url": "https://a.example/"}, {"token": "t"}):
+        chosen = {"holder": "none", "cvv": "optional", "return_url": "https://a.example/", "keep_details": True}
+        for members in ({}, chosen, {"token": "t"}):
             issued = self.post("domains/cards/ticket", common | members).json
             payload, signature = (base64.urlsafe_b64decode(part + "==") for part in issued["ticket"].split("."))
             media_type = b"application/vnd.tally.ticket.v1+json"
@@ -248,7 +249,7 @@ class Calls(AgentTest):
         card = {"token": self.store("agent-ada", expiry="04/30", holder="Ada", transaction_id="MCC1")}
         shown = self.post("domains/cards/show", card).json
         expected = {"subject": "agent-ada", "brand": "visa", "last4": "4242", "card_expiry": "2030-04", "revision": 0}
-        self.assertEqual(shown, shown | expected)
+        self.assertEqual(shown, shown | expected | {"has_transaction_id": True})
         self.assertNotIn(CARD, json.dumps(shown))
         changes = {"expiry": "2031-05", "holder": "", "transaction_link_id": "-7R9d3L2-Q9vS6pP1_WzEh"}
         update = card | changes | {"subject": "agent-ada", "revision": 0}
@@ -446,6 +447,24 @@ class Retries(AgentTest):
             self.assertIn("may have been charged", doubt.json["detail"])
             self.assertNotIn("Retry-After", doubt.headers)
         self.assertEqual(len(cluster.shared().processor.charges), before + 1)
+
+    def test_the_first_attempt_dates_a_forward_and_an_expired_one_can_be_cancelled(self) -> None:
+        path = "domains/cards/forward"
+        charge = {"token": self.store("agent-ivo"), "subject": "agent-ivo", "route": "pay"}
+        charge |= {"amount_minor": 1, "currency": "EUR", "values": {"reference": "dated"}}
+        for text in ("2024-05-01", "2024-05-01T08:00:00", "2024-05-01T08:00:00+25:00"):
+            self.problem(path, charge | {"first_attempt_at": text}, 400, "INVALID_REQUEST", "dated")
+
+        # All of these are one time, and so give one intent.
+        for text in ("2024-05-01T08:00:00Z", "2024-05-01T10:00:00.250+02:00", "2024-05-01T04:30:00-03:30"):
+            first = {"first_attempt_at": text}
+            late = self.agent.call("POST", f"/v1/{path}", charge | first, {"Idempotency-Key": "dated"}).json
+            self.assertEqual(late["reason"], "EXPIRED")
+        self.assertEqual(self.post(f"requests/{late['request_id']}/cancel", first).json["reason"], "CANCELLED")
+
+        charge["first_attempt_at"] = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+        self.problem(path, charge, 422, "IDEMPOTENCY_KEY_REUSED", "dated")
+        self.assertEqual(self.post(path, charge, "dated anew").json["status"], 200)
 
     def test_repeats_must_name_a_sent_forward(self) -> None:
         token = self.post("domains/cards/tokenize", {"number": CARD}).json["token"]

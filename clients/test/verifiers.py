@@ -114,7 +114,8 @@ def charge(cluster: Cluster, call: Any, result: Any) -> None:
 def ticket(_: Cluster, call: Any, result: Any) -> None:
     members = json.loads(base64.urlsafe_b64decode(result["ticket"].split(".")[0] + "=="))
     del members["id"], members["expires_at_ms"]
-    assert members == {"audience": call["address"], "domain": call["domain"], "subject": call["subject"], **call["ask"]}
+    asked = {name: value for name, value in call["ask"].items() if value is not False}
+    assert members == {"audience": call["address"], "domain": call["domain"], "subject": call["subject"], **asked}
 
 
 def outcome(cluster: Cluster, call: Any, _: Any) -> None:

@@ -224,6 +224,7 @@ fn command_line_reads_details_from_standard_input(cluster: &Cluster) {
     run(&format!("update {token} --subject c-4 --revision 1 --details"), r#"{"transaction_id": "MCC1"}"#);
     let shown = run(&format!("show {token}"), "");
     assert_eq!(json!([shown["card_expiry"], shown["revision"], shown["holder"]]), json!(["2031-05", 2, null]));
+    assert_eq!(shown["has_transaction_id"], true);
     let revealed = run(&format!("reveal {token} --purpose refund --full"), "");
     assert_eq!(json!([revealed["holder"], revealed["transaction_id"]]), json!([HOLDER, "MCC1"]));
     assert_eq!(revealed["transaction_link_id"], LINK_ID);

@@ -319,6 +319,14 @@ class Cancellation(unittest.IsolatedAsyncioTestCase):
 
 
 class Arguments(Scripted):
+    def test_what_an_older_node_leaves_out_is_not_false(self) -> None:
+        for said in (True, False, None):
+            client = self.client(
+                Forward=answering(status=200, cvv_sent=said), GetToken=answering(token={"has_transaction_id": said})
+            )
+            self.assertIs(client.forward(client.sign_forward(FORWARD)).cvv_sent, said)
+            self.assertIs(client.show_token("cards", "tok_1").has_transaction_id, said)
+
     def test_mistakes_are_not_sent(self) -> None:
         client, number = self.client(closed_port()), "4242 4242 4242 4242"
         p256, rsa = (bytes.fromhex(vector["public_key"]) for vector in FIXTURE["thumbprints"])

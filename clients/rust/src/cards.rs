@@ -28,6 +28,8 @@ pub struct CardInfo {
     pub token: TokenInfo,
     /// The card's own expiry date, if one is stored.
     pub card_expiry: Option<CardExpiry>,
+    /// Whether a scheme transaction ID is stored. Nodes of 0.4.0 and earlier do not say.
+    pub has_transaction_id: Option<bool>,
     /// The number of times that the stored details have been updated.
     pub revision: u32,
     /// The home node and the permitting rule.
@@ -222,8 +224,9 @@ pub(crate) fn card_info(r: v1::GetTokenResponse) -> Result<CardInfo, BadField> {
     let (expiry, revision) = r.token.as_ref().map_or(("", 0), |t| (t.card_expiry.as_str(), t.revision));
     let card_expiry = (!expiry.is_empty()).then(|| CardExpiry::parse(expiry)).transpose();
     let card_expiry = card_expiry.map_err(|_| BadField("token.card_expiry"))?;
+    let has_transaction_id = r.token.as_ref().and_then(|t| t.has_transaction_id);
     let (token, by) = token_info(r)?;
-    Ok(CardInfo { token, card_expiry, revision, by })
+    Ok(CardInfo { token, card_expiry, has_transaction_id, revision, by })
 }
 
 fn token_page(r: v1::ListTokensResponse) -> Result<TokenPage, BadField> {

@@ -11,7 +11,7 @@ use crate::timeouts::Timeouts;
 use std::collections::BTreeMap;
 use tally_domain::digest::TaggedHash;
 use tally_domain::token::{CardAmount, CardToken};
-use tally_domain::{KeyName, Purpose, Reason, RequestId, RouteName, Subject};
+use tally_domain::{KeyName, Purpose, Reason, RequestId, RouteName, Subject, UnixMillis};
 use tally_proto::v1;
 use tally_proto::v1::forward_service_client::ForwardServiceClient;
 use tally_tokenization::actions::{ForwardCall, values_commitment};
@@ -33,6 +33,7 @@ pub struct Forward {
     values: BTreeMap<String, String>,
     repeats: Option<RequestId>,
     skips_repeats_check: bool,
+    first_attempt_at: Option<UnixMillis>,
 }
 
 /// A forward with its signed intent. Sending it again never charges the card again.
@@ -57,6 +58,8 @@ pub struct Forwarded {
     pub unreadable: Option<String>,
     /// The idempotency key that the processor received.
     pub idempotency_key: String,
+    /// Whether the request contained the CVV. Nodes of 0.4.0 and earlier do not say.
+    pub cvv_sent: Option<bool>,
     /// The rule and the home node.
     #[serde(skip)]
     pub by: DoneBy,
@@ -74,6 +77,7 @@ impl Forward {
             values: BTreeMap::new(),
             repeats: None,
             skips_repeats_check: false,
+            first_attempt_at: None,
         }
     }
 
@@ -108,6 +112,12 @@ impl Forward {
         Self { skips_repeats_check: true, ..self }
     }
 
+    /// Names the time at which the request ID was first used, and dates the intent to it. A restored home node can then
+    /// tell a retry from a new forward. Store the time with the ID, and pass it to [`Client::cancel_forward`] too.
+    pub fn first_attempt_at(self, at: UnixMillis) -> Self {
+        Self { first_attempt_at: Some(at), ..self }
+    }
+
     /// The parameters of the intent with this request ID. Use them to add a note or a validity period, sign them, and
     /// pass the intent to [`Forward::with_intent`].
     ///
@@ -124,7 +134,7 @@ impl Forward {
         let mut call = ForwardCall::new(self.token.clone(), self.route.clone(), self.amount, values);
         call.repeats = self.repeats;
         let params = RequestParams::exact(ForwardCall::ACTION, self.domain.clone(), Purpose::Tokenize, call.to_bytes());
-        Ok(params.request_id(id))
+        Ok(self.first_attempt_at.into_iter().fold(params.request_id(id), RequestParams::issued_at))
     }
 
     /// Pairs the forward with an intent that was signed from [`Forward::params`], now or before a restart.
@@ -203,10 +213,22 @@ impl Client {
             subject: forward.subject.as_ref().map(ToString::to_string).unwrap_or_default(),
             values: values.collect(),
             repeats_check: repeats_check.into(),
+            first_attempt_at_ms: forward.first_attempt_at.map(|at| at.0),
         };
         let send = |c, r: v1::ForwardRequest| async move { ForwardServiceClient::new(c).forward(r).await };
         let (client, _lane) = self.for_slow_call()?;
-        client.call_home(&forward.domain, FORWARD, request, send, forwarded).await
+        let outcome = client.call_home(&forward.domain, FORWARD, request.clone(), send, forwarded).await;
+
+        // A node of 0.4.0 answers these from its own store, even if the home node has sent the forward.
+        if let Err(ClientError::Refused(refused)) = &outcome
+            && matches!(refused.reason, Reason::Cancelled | Reason::Rejected | Reason::Expired)
+        {
+            let home = client.find_home(&forward.domain).await?;
+            if home.endpoints().all(|endpoint| endpoint != refused.endpoint) {
+                return home.call(FORWARD, request, send, forwarded).await;
+            }
+        }
+        outcome
     }
 
     /// Nodes of 0.3.0 ignore `repeats_check`, so the client checks as much as a lookup shows.
@@ -240,6 +262,7 @@ fn forwarded(response: v1::ForwardResponse) -> Result<Forwarded, BadField> {
         withheld: response.withheld,
         unreadable: Some(response.unreadable).filter(|cause| !cause.is_empty()),
         idempotency_key: response.idempotency_key,
+        cvv_sent: response.cvv_sent,
         by: done_by(response.rule, &response.home)?,
     })
 }

@@ -28,8 +28,9 @@ const FORMS = {
   "bin-last4": { form: 3, pattern: /^(?=.{12,19}$)\d{4,8}\*{4,}\d{4}$/ },
 };
 
-/** Which fields the card form asks for. With `token`, it asks only for the CVV of that saved card. */
-export type TicketOptions = { holder?: Requirement; cvv?: Requirement; token?: string };
+/** Which fields the card form asks for. With `token`, it asks only for the CVV of that saved card. With
+ * `keepDetails`, a card that is already saved gets only its CVV, so that a typo cannot replace its other details. */
+export type TicketOptions = { holder?: Requirement; cvv?: Requirement; token?: string; keepDetails?: boolean };
 type Requirement = "required" | "optional" | "none";
 
 /** A card to store. `expiry` is YYYY-MM. `subject` identifies the customer. */
@@ -174,7 +175,7 @@ export function buildTicket(
   domain: string,
   subject: string,
   returnUrl?: string,
-  { holder, cvv, token }: TicketOptions = {},
+  { holder, cvv, token, keepDetails }: TicketOptions = {},
 ): Signable<string> {
   checkLogged({ domain, subject });
   if (![domain, subject].every((name) => /^[\w.-]{1,64}$/.test(name))) {
@@ -188,6 +189,7 @@ export function buildTicket(
     domain,
     subject,
     expires_at_ms: Date.now() + TICKET_MS,
+    keep_details: keepDetails || undefined,
   };
   const payload = Buffer.from(JSON.stringify({ ...ticket, return_url: returnUrl || undefined, holder, cvv, token }));
   return {

@@ -63,6 +63,8 @@ export interface Forwarded {
   /** If set, the card may have been charged, whatever the status. Edition 4 throws `ForwardInDoubt` instead. */
   unreadable: string;
   idempotencyKey: string;
+  /** Whether the request contained the CVV. Nodes of 0.4.0 and earlier do not say. */
+  cvvSent?: boolean;
 }
 
 export function buildForward(profile: Profile, forward: Forward, options: Options): Signable<SignedForward> {
@@ -107,7 +109,7 @@ export async function sendForward(nodes: Nodes, signed: StoredForward, options: 
   await withRequestId(requestId, () => checkRepeats(nodes, request));
   const attempt = () => nodes.call(domain, (service, call) => service.forward(request, call), timeoutMs, ATTEMPT_MS);
   const response = await withRequestId(requestId, () => untilApproved(waitMs, attempt));
-  const { rule, status, withheld, unreadable, idempotencyKey } = response;
+  const { rule, status, withheld, unreadable, idempotencyKey, cvvSent } = response;
   const fields = new Secret(Object.fromEntries(response.fields.map(({ name, value }) => [name, value])));
-  return { requestId, rule, status, fields, withheld, unreadable, idempotencyKey };
+  return { requestId, rule, status, fields, withheld, unreadable, idempotencyKey, cvvSent };
 }

@@ -27,8 +27,10 @@ type Deletion = Call<pb.DeleteTokenResponse, number>;
 
 function infoOf(message?: pb.TokenInfo) {
   if (!message) throw new WrongAnswer("the result describes no card token");
-  const { token, state, brand, bin, last4, subject, cardExpiry, revision } = message;
-  return { token, state, brand, bin, last4, subject, cardExpiry, revision };
+  const { token, state, brand, bin, last4, subject, cardExpiry, revision, hasTransactionId } = message;
+  // Nodes of 0.4.0 and earlier do not say.
+  const optional: { hasTransactionId?: boolean } = { hasTransactionId };
+  return { token, state, brand, bin, last4, subject, cardExpiry, revision, ...optional };
 }
 
 function required(name: string, text: string): string {

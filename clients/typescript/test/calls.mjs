@@ -307,3 +307,15 @@ test("deleting a subject continues after the node's deadline", async () => {
   assert.equal(await (await scripted(home, {})).deleteSubject("cards", "c-17"), 7);
   assert.deepEqual(seen, Array(3).fill(seen[0]));
 });
+
+test("what an older node leaves out is not false", async () => {
+  for (const said of [true, false, undefined]) {
+    const node = await scripted({
+      forward: () => ({ status: 200, cvvSent: said }),
+      getToken: () => ({ token: { hasTransactionId: said } }),
+    });
+    const signed = node.signForward({ domain: "cards", token: "tok_1", route: "pay" });
+    assert.equal((await node.forward(signed)).cvvSent, said);
+    assert.equal((await node.showToken("cards", "tok_1")).hasTransactionId, said);
+  }
+});

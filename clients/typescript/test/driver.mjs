@@ -99,7 +99,7 @@ const calls = {
   cancel: ({ request_id }) => client.cancel(request_id).then(() => ({})),
   events,
   ticket: async ({ address, domain, subject, ask }) => ({
-    ticket: await client.ticketAsync(address, domain, subject, undefined, ask),
+    ticket: await client.ticketAsync(address, domain, subject, undefined, { ...ask, keepDetails: ask?.keep_details }),
   }),
   reload_certificates: async () => ({ reloaded: await client.reloadCertificates() }),
   watch_certificates() {

@@ -101,6 +101,7 @@ fn lines(response: &Forwarded) -> Vec<String> {
     let mut lines = vec![field("HTTP status", response.status)];
     lines.extend(response.fields.iter().map(|(name, value)| field(name, value)));
     lines.extend(response.withheld.iter().map(|name| field(name, "(withheld: it has card data, or is too long)")));
+    lines.extend(response.cvv_sent.map(|is_sent| field("CVV sent", if is_sent { "yes" } else { "no" })));
     lines.extend(response.unreadable.iter().map(|cause| field("unreadable body", cause)));
     if response.unreadable.is_some() {
         lines.push(field("warning", "sent, and the card may have been charged; ask the processor"));

@@ -50,6 +50,8 @@ class FormFields(TypedDict, total=False):
     holder: Literal["required", "optional", "none"] | None
     cvv: Literal["required", "optional", "none"] | None
     token: str | None
+    keep_details: bool | None
+    """Gives a card that is already saved only its CVV, so that a typo cannot replace its other details."""
 
 
 @dataclass(frozen=True)
@@ -113,6 +115,8 @@ class Forwarded:
     unreadable: str
     """If set, the card may have been charged, whatever the status. Edition 4 raises `ForwardInDoubt` instead."""
     idempotency_key: str
+    cvv_sent: bool | None = None
+    """Whether the request contained the CVV. Nodes of 0.4.0 and earlier do not say."""
 
 
 def tokenize(session: Session, /, domain: str, card: Card, subject: str = "", **options: Unpack[Options]) -> Steps[str]:
@@ -178,9 +182,9 @@ def forward(session: Session, /, signed: Forward | SignedForward, **options: Unp
         if response.status not in _HTTP_STATUSES:
             raise WrongAnswer("the result has no HTTP status; look up the payment at the processor")
     fields, withheld = {item.name: item.value for item in response.fields}, tuple(response.withheld)
-    return Forwarded(
-        request_id, response.rule, response.status, fields, withheld, response.unreadable, response.idempotency_key
-    )
+    key = response.idempotency_key
+    cvv_sent = response.cvv_sent if response.HasField("cvv_sent") else None
+    return Forwarded(request_id, response.rule, response.status, fields, withheld, response.unreadable, key, cvv_sent)
 
 
 def sign_forward(
@@ -274,7 +278,7 @@ def sign_ticket(
             raise UsageError(f"the domain or subject looks like a card number. {PREFIX_ADVICE}")
     if unknown := sorted(ask.keys() - FormFields.__optional_keys__):
         raise UsageError(f"unknown option `{unknown[0]}`")
-    optional = {"return_url": return_url or None, **ask}
+    optional = {"return_url": return_url or None, **ask, "keep_details": ask.get("keep_details") or None}
     ticket = {
         "id": secrets.token_hex(16),
         "audience": form,

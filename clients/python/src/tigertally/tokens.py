@@ -28,6 +28,8 @@ class TokenInfo:
     subject: str
     card_expiry: str
     revision: int
+    has_transaction_id: bool | None = None
+    """Nodes of 0.4.0 and earlier do not say."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -132,4 +134,7 @@ def _call(session: Session, method: str, action: Action, domain: str, token: str
 
 
 def _info(message: Any) -> TokenInfo:
-    return TokenInfo(**{field.name: getattr(message, field.name) for field in fields(TokenInfo)})
+    members = {field.name: getattr(message, field.name) for field in fields(TokenInfo)}
+    if not message.HasField("has_transaction_id"):
+        del members["has_transaction_id"]
+    return TokenInfo(**members)

@@ -45,7 +45,9 @@ pub(super) async fn list(call: &Call<'_>, mut body: Body) -> Outcome {
 
 fn describe(card: &CardInfo) -> Value {
     let expiry = card.card_expiry.map(|date| date.to_string());
-    merge(json!(card.token), json!({ "card_expiry": expiry, "revision": card.revision }))
+    let details =
+        json!({ "card_expiry": expiry, "has_transaction_id": card.has_transaction_id, "revision": card.revision });
+    merge(json!(card.token), details)
 }
 
 pub(super) async fn update(call: &Call<'_>, mut body: Body) -> Outcome {

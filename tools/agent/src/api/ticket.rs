@@ -20,6 +20,7 @@ pub(super) fn issue(agent: &Agent, domain: &str, body: &[u8]) -> Outcome {
     ticket.holder = requirement(&mut body, "holder")?;
     ticket.cvv = requirement(&mut body, "cvv")?;
     ticket.token = body.parsed("token", CardToken::parse)?.map(|token| token.to_string());
+    ticket.keep_details = body.boolean("keep_details")?.unwrap_or(false);
     body.finish()?;
     Ok(json!({ "ticket": ticket.sign(agent.client.profile())?, "expires_at_ms": ticket.expires_at_ms }))
 }

@@ -32,7 +32,9 @@ var calls = map[string]func(*call) (result, error){
 		return result{"reloaded": isReloaded}, err
 	},
 	"ticket": func(c *call) (result, error) {
-		ticket, err := c.client.TicketWith(c.Address, c.Domain, c.Subject, c.Ask)
+		options := c.Ask.TicketOptions
+		options.KeepDetails = c.Ask.Keep
+		ticket, err := c.client.TicketWith(c.Address, c.Domain, c.Subject, options)
 		return result{"ticket": ticket.Text()}, err
 	},
 	"sign_psbt": func(c *call) (result, error) {
@@ -230,6 +232,7 @@ func tokenInfo(info *tigertally.TokenInfo) result {
 	return result{
 		"token": info.Token, "state": info.State, "brand": info.Brand, "bin": info.BIN, "last4": info.Last4,
 		"subject": info.Subject, "card_expiry": info.CardExpiry, "revision": info.Revision,
+		"has_transaction_id": info.HasTransactionID.Value,
 	}
 }
 
@@ -276,7 +279,10 @@ func forward(c *call) (result, error) {
 	if err != nil {
 		return nil, err
 	}
-	return result{"request_id": response.RequestID, "status": response.Status, "fields": response.Fields}, nil
+	return result{
+		"request_id": response.RequestID, "status": response.Status, "fields": response.Fields,
+		"cvv_sent": response.CVVSent.Value,
+	}, nil
 }
 
 func request(c *call) (result, error) {

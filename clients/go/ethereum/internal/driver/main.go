@@ -47,7 +47,7 @@ type call struct {
 	Claims                                                                  json.RawMessage
 	Expiry                                                                  *struct{ Month, Year int }
 	Header                                                                  tigertally.JWTHeader
-	Ask                                                                     tigertally.TicketOptions
+	Ask                                                                     ticketOptions
 	Limit                                                                   uint32
 	Revision                                                                *uint32
 
@@ -158,4 +158,9 @@ func describe(err error) result {
 		description["class"] = "unavailable"
 	}
 	return description
+}
+
+type ticketOptions struct {
+	tigertally.TicketOptions
+	Keep bool `json:"keep_details"`
 }
