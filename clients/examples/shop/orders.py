@@ -27,13 +27,26 @@ class Order:
     processor: str
     email: str = ""
     # Only an open order can be charged. "sent" means that the card may have been charged.
-    state: Literal["open", "sent", "challenged", "paid"] = "open"
+    # A closed order is not paid: its attempt had no result in time.
+    state: Literal["open", "sent", "challenged", "paid", "closed"] = "open"
     attempt: int = 0  # The number of attempts that have certainly failed.
     token: str = ""
     forward: str = ""  # The attempt's call to the agent, as JSON.
     payment_id: str = ""
     challenge_url: str = ""
     repeat_id: str = field(default_factory=new_id)  # Chosen in advance, so that a double click repeats the order once.
+    first_attempt_at: float = 0  # When this attempt's call was first made, in Unix time.
+    expiry: str = ""  # As the customer typed it for this attempt, if at all.
+    challenge_form: str = ""  # URL-encoded fields, if the customer must post to `challenge_url`.
+    paid_reference: str = ""
+    to_refund: str = ""  # For staff: the references of further payments, with spaces between them.
+    transaction_id: str = ""
+    transaction_link_id: str = ""
+    must_update_card: bool = False  # Saved together with "paid", so that a crash cannot lose the update.
+
+    @property
+    def is_waiting(self) -> bool:
+        return self.state in ("sent", "challenged")
 
     @property
     def reference(self) -> str:
@@ -57,9 +70,15 @@ def save(order: Order) -> None:
         database.execute(f"REPLACE INTO orders VALUES ({', '.join('?' for _ in COLUMNS)})", astuple(order))
 
 
-def find(column: Literal["id", "customer", "payment_id"], value: str) -> list[Order]:
+def find(column: Literal["id", "customer", "token"], value: str) -> list[Order]:
     with transaction() as database:
         rows = database.execute(f"SELECT * FROM orders WHERE {column} = ? ORDER BY rowid DESC", [value])
+        return [Order(*row) for row in rows]
+
+
+def unfinished() -> list[Order]:
+    with transaction() as database:
+        rows = database.execute("SELECT * FROM orders WHERE state IN ('sent', 'challenged') OR must_update_card")
         return [Order(*row) for row in rows]
 
 

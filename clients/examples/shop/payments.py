@@ -1,13 +1,19 @@
-"""Takes an order from open to paid, with at most one charge. Callers hold the order's lock."""
+"""Ends each order as paid or not paid, with at most one charge. Whoever passes an order holds its lock."""
 
 import json
+import time
 from contextlib import suppress
+from urllib.parse import urlencode
 
+import cards
 import orders
 import processors
 from orders import Order
 from processors import Result
-from services import CallFailed, call, log, vault
+from services import SETTINGS, CallFailed, call, log, logging_errors, vault
+
+GIVE_UP_SECONDS = SETTINGS["give_up_seconds"]
+CHECK_SECONDS = min(60, GIVE_UP_SECONDS / 10)  # Well within a forward's five minutes of validity.
 
 
 def charge(order: Order, token: str, route: str, values: dict[str, str]) -> None:
@@ -15,6 +21,7 @@ def charge(order: Order, token: str, route: str, values: dict[str, str]) -> None
     card = {"token": token, "subject": order.customer}
     price = {"amount_minor": order.amount, "currency": orders.CURRENCY}
     order.forward = json.dumps({**card, **price, "route": route, "values": values | {"reference": order.reference}})
+    order.first_attempt_at = time.time()
     order.token = token
     order.payment_id = ""
     order.state = "sent"
@@ -32,44 +39,112 @@ def repeat(paid: Order) -> None:
 
 
 def check(order: Order) -> None:
-    """Tries to learn the outcome of the current attempt."""
-    if order.state in ("sent", "challenged") and order.processor == "stripe" and order.payment_id:
-        record(order, processors.ask_stripe(order))
+    """Tries to learn the outcome of the current attempt, or to finish the work after a payment."""
+    if order.is_waiting and order.processor == "stripe" and order.payment_id:
+        with suppress(CallFailed):  # The order keeps waiting.
+            record(order, processors.ask_stripe(order.payment_id))
     elif order.state == "sent":
         send(order)
+    elif order.must_update_card:
+        cards.update(order)
 
 
 def send(order: Order) -> None:
+    # With the same idempotency key and time, the node sends the card at most once, even if it has been restored.
+    first = {"first_attempt_at": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(order.first_attempt_at))}
     try:
-        # With the same idempotency key, the node sends the card at most once.
-        response = vault("forward", order.reference, **json.loads(order.forward))
+        response = vault("forward", order.reference, **first, **json.loads(order.forward))
     except CallFailed as error:
         log.warning("%s: %s", order.reference, error)
         # An error does not prove that the card was never sent. A successful cancellation does.
         if request_id := error.problem.get("request_id"):
             with suppress(CallFailed):
-                call("agent", "POST", f"/v1/requests/{request_id}/cancel", {})
-                record(order, Result("failed"))
+                call("agent", "POST", f"/v1/requests/{request_id}/cancel", first)
+                record(order, Result("failed", order.reference))
         return
+
     if response["status"] != 200:
         log.warning("%s: status %s %s", order.reference, response["status"], response["fields"].get("message", ""))
-    order.payment_id = response["fields"].get("id", "")
     record(order, processors.read_forward(order, response))
 
 
+def settle(processor: str, result: Result) -> str:
+    """Records a result with the order that it names. Returns that order's ID, or "" if there is none."""
+    found = orders.find("id", result.reference.partition("-")[0])
+    if not found or found[0].processor != processor:
+        return ""
+    with orders.locked(found[0].id) as order:
+        record(order, result)
+    return order.id
+
+
 def record(order: Order, result: Result) -> None:
+    """Results come late, twice and in any order. A payment always counts, and the rest only for a waiting attempt."""
+    references = [f"{order.id}-{attempt}" for attempt in range(order.attempt + 1)]
+    is_other_price = result.amount and result.amount != {"value": order.amount, "currency": orders.CURRENCY}
+    if result.reference not in references or is_other_price:
+        log.error("%s: the payment %s does not match the order", order.id, result.payment_id)
+    elif result.outcome == "paid":
+        record_payment(order, result)
+    elif order.is_waiting and result.reference == order.reference:
+        record_progress(order, result)
+
+
+def record_progress(order: Order, result: Result) -> None:
+    order.payment_id = result.payment_id
     if result.outcome == "failed":
         order.state = "open"
         order.attempt += 1
-    elif result.outcome != "unknown":
-        order.state = result.outcome
+    elif result.outcome == "challenged" and result.challenge_url:
+        order.state = "challenged"
         order.challenge_url = result.challenge_url
+        order.challenge_form = urlencode(result.challenge_form)
     orders.save(order)
-    # A charge without the holder must name a payment that the holder has made.
-    if result.outcome == "paid" and result.transaction_id and json.loads(order.forward)["route"].endswith("-3ds"):
-        ids = {"transaction_id": result.transaction_id, "transaction_link_id": result.transaction_link_id}
-        try:
-            revision = vault("show", token=order.token)["revision"]
-            vault("update", token=order.token, subject=order.customer, revision=revision, **ids)
-        except CallFailed as error:
-            log.warning("%s is paid, but its transaction IDs are not stored: %s", order.reference, error)
+
+
+def record_payment(order: Order, result: Result) -> None:
+    if order.state == "paid" and result.reference != order.paid_reference:
+        # Only a processor that charges an attempt after reporting its failure can cause a second payment.
+        log.error("%s was already paid: refund the payment %s", order.id, result.payment_id)
+        order.to_refund = " ".join(sorted({*order.to_refund.split(), result.reference}))
+        orders.save(order)
+        return
+
+    # A webhook may lack the transaction IDs that the customer's return then brings.
+    adds_ids = result.transaction_id and not order.transaction_id
+    if order.state == "paid" and not adds_ids:
+        return
+
+    forward = json.loads(order.forward or "{}")
+    if result.reference == processors.text(forward, "values.reference"):
+        order.must_update_card = forward["route"].endswith("-3ds")
+    else:
+        order.token = ""  # An earlier attempt has paid, perhaps with another card.
+
+    order.state = "paid"
+    order.paid_reference = result.reference
+    order.payment_id = result.payment_id
+    order.transaction_id = result.transaction_id
+    order.transaction_link_id = result.transaction_link_id
+    orders.save(order)
+    if order.must_update_card:
+        cards.update(order)
+
+
+def watch() -> None:
+    """Finishes the orders whose customers do not return."""
+    while True:
+        time.sleep(CHECK_SECONDS)
+        with logging_errors():
+            for unfinished in orders.unfinished():
+                with logging_errors(), orders.locked(unfinished.id) as order:
+                    check(order)
+                    close_if_overdue(order)
+
+
+def close_if_overdue(order: Order) -> None:
+    """No webhook comes for a request that the processor never got, and perhaps none for an abandoned challenge."""
+    if order.is_waiting and time.time() > order.first_attempt_at + GIVE_UP_SECONDS:
+        log.warning("%s: closed without a result", order.reference)
+        order.state = "closed"  # Silence proves no failure, so the order gets no further attempt.
+        orders.save(order)

@@ -4,6 +4,8 @@ import json
 import logging
 import ssl
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from pathlib import Path
 from typing import Any
@@ -25,9 +27,24 @@ class CallFailed(Exception):
         self.problem = problem
 
 
+@contextmanager
+def logging_errors() -> Iterator[None]:
+    try:
+        yield
+    except Exception:
+        log.exception("this step will be repeated")
+
+
+def read_secret(path: str) -> str:
+    secret = (FOLDER / path).read_text("utf-8-sig").strip()
+    if not secret:  # Anyone could sign a webhook with it.
+        raise ValueError(f"{path} is empty")
+    return secret
+
+
 def call(service: str, method: str, path: str, body: Json, idempotency_key: str = "") -> Json:
     settings = SETTINGS[service]
-    secret = (FOLDER / settings["secret_file"]).read_text("utf-8-sig").strip()
+    secret = read_secret(settings["secret_file"])
     headers = {"X-API-Key": secret} if service == "adyen" else {"Authorization": f"Bearer {secret}"}
     if body:
         headers["Content-Type"] = "application/json"

@@ -122,6 +122,11 @@ impl Shop {
         let mut processor = python(dir, "example/test_processor.py");
         processor.args(["--port", &ports.processor.to_string(), "--pages-port", &ports.processor_pages.to_string()]);
         processor.args(["--cert", "processor/tls.pem", "--key", "processor/tls.key", "--secret-file", setup::API_KEY]);
+        // A directory keeps the example that it was created with. That of 0.4.0 does not know these options.
+        if dir.join(setup::WEBHOOK_SECRET).exists() {
+            let url = format!("{}/webhooks", ports.shop_url());
+            processor.args(["--webhook-url", &url, "--webhook-secret-file", setup::WEBHOOK_SECRET]);
+        }
         let mut servers = vec![
             cards::start_collector(collector, dir, ports.collector).await?,
             Server::start("agent", &mut agent, ports.agent, dir.join("agent.log")).await?,

@@ -18,9 +18,13 @@ const SHIPPED_ORIGIN: &str = "https://shop.example";
 pub const SHOP_CONFIG: &str = "shop.json";
 pub const AGENT_CONFIG: &str = "agent.toml";
 pub const API_KEY: &str = "processor/api.secret";
+pub const WEBHOOK_SECRET: &str = "processor/webhook.secret";
 const AGENT_TOKEN: &str = "agent.token";
 const PROCESSOR_CA: &str = "processor/ca.pem";
 const PROFILE: &str = "shop/profile.toml";
+
+/// How long the example waits for a payment's result. A day outlasts a challenge, and most delays of a webhook.
+const GIVE_UP_SECONDS: u32 = 24 * 60 * 60;
 
 /// The names and contents of files in a folder of the repository.
 macro_rules! embed {
@@ -31,11 +35,12 @@ macro_rules! embed {
 
 const EXAMPLE: &[(&str, &str)] = embed!("clients/examples/shop":
     "shop.py", "pages.py", "orders.py", "payments.py", "processors.py", "services.py", "checkout.js", "shop.css",
-    "test_processor.py");
+    "cards.py", "webhooks.py", "test_processor.py", "test_processor_books.py", "test_processor_cards.py",
+    "test_processor_stripe.py", "test_processor_adyen.py", "test_processor_webhooks.py");
 
 /// The templates of the shipped routes that the test processor serves.
 const TEMPLATES: &[(&str, &str)] = embed!("policy/examples/cards":
-    "routes/stripe-pay.form", "routes/stripe-pay-3ds.form", "routes/stripe-pay-saved.form",
+    "routes/stripe-pay.form", "routes/stripe-pay-3ds.form", "routes/stripe-pay-saved.form", "routes/stripe-setup-3ds.form",
     "routes/adyen-pay.json", "routes/adyen-pay-3ds.json", "routes/adyen-pay-saved.json");
 
 const ROUTES: &str = include_str!("../../../../../policy/examples/cards/routes.toml");
@@ -106,6 +111,7 @@ fn configure_processor(dir: &Path, port: u16) -> anyhow::Result<()> {
     let subject = CertSubject::Node("test-processor".parse()?, vec!["127.0.0.1".into()]);
     init::issue_certificate(&dir.join("processor/tls"), &authority, &subject)?;
     files::write_random_secret(&dir.join(API_KEY))?;
+    files::write_random_secret(&dir.join(WEBHOOK_SECRET))?;
     let shared = format!("ca = \"../{PROCESSOR_CA}\"\nsecret_file = \"../{API_KEY}\"");
     cards::add_processor(dir, "stripe", port, &format!("{shared}\nprefix = \"Bearer \""))?;
     cards::add_processor(dir, "adyen", port, &format!("{shared}\nheader = \"X-API-Key\""))
@@ -126,13 +132,16 @@ fn write_example(dir: &Path, ports: &Ports) -> anyhow::Result<()> {
     let folder = dir.join("example");
     make_dir(&folder)?;
     EXAMPLE.iter().try_for_each(|(name, text)| files::write(&folder.join(name), text, Mode::Public))?;
-    let processor = json!({ "url": ports.processor_url(), "secret_file": API_KEY, "ca": PROCESSOR_CA });
+    let processor = json!({
+        "url": ports.processor_url(), "secret_file": API_KEY, "webhook_secret_file": WEBHOOK_SECRET, "ca": PROCESSOR_CA,
+    });
     let settings = json!({
         "port": ports.shop,
         "url": ports.shop_url(),
         "form": ports.form_url(),
         "domain": DOMAIN,
         "database": "orders.db",
+        "give_up_seconds": GIVE_UP_SECONDS,
         "agent": { "url": format!("http://127.0.0.1:{}", ports.agent), "secret_file": AGENT_TOKEN },
         "stripe": processor,
         "adyen": processor,
