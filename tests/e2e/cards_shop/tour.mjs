@@ -2,38 +2,34 @@
 // Saves screenshots in TALLY_SCREENSHOTS, if that is set.
 
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { request as requestOverTls } from "node:https";
-import { delimiter, dirname, join } from "node:path";
+import { delimiter, join } from "node:path";
 import { text } from "node:stream/consumers";
 import { chromium } from "playwright-core";
+import {
+  answer,
+  assertCharges,
+  CARDS,
+  CHARGES,
+  Customer,
+  charges,
+  control,
+  DIR,
+  FAILED,
+  FIELDS,
+  location,
+  PAID,
+  SETTINGS,
+  SHOP,
+  startShop,
+  UNKNOWN,
+  WAITING,
+} from "./customer.mjs";
 
-const { shop_url: SHOP, charges_url: CHARGES, settings: SETTINGS_FILE } = JSON.parse(process.argv[2]);
 const PID = process.argv[3];
-const SETTINGS = JSON.parse(readFileSync(SETTINGS_FILE));
-const DIR = dirname(SETTINGS_FILE);
-const CARDS = {
-  approved: "5555555555554444",
-  declined: "4000000000000002",
-  challenged: "5454545454545454",
-  unreadable: "4000000000000119",
-  serverError: "4000000000005126",
-};
-const FIELDS = {
-  email: "ada@example.com",
-  language: "en",
-  color_depth: 24,
-  screen_height: 800,
-  screen_width: 600,
-  time_zone_offset: 0,
-};
-const PAID = /Paid\. Thank you/;
-const FAILED = /you were not charged/;
-const WAITING = /Your bank must confirm/;
-const UNKNOWN = /no confirmation yet/;
 
 function launch() {
   const folders = process.env.PATH.split(delimiter);
@@ -47,21 +43,6 @@ function launch() {
 
 const button = (page, name) => page.getByRole("button", { name, exact: true });
 const pathOf = (page) => new URL(page.url()).pathname;
-const location = (response) => response.headers.get("location");
-
-/** The processor's own record of an order, which is named by its path. */
-async function charges(order) {
-  const all = await (await fetch(CHARGES)).json();
-  return all.filter(({ reference }) => `/orders/${reference}`.startsWith(`${order}-`));
-}
-
-async function assertCharges(order, ...states) {
-  const found = (await charges(order)).map(({ state, amount, currency }) => `${state} ${amount} ${currency}`);
-  assert.deepEqual(
-    found,
-    states.map((state) => `${state} 450 EUR`),
-  );
-}
 
 async function checkLayout(page, name) {
   for (const width of [360, 1200]) {
@@ -72,17 +53,25 @@ async function checkLayout(page, name) {
   }
 }
 
-async function inBrowser(page, processor) {
-  const frame = page.frameLocator("iframe");
-  const pay = button(page, "Pay 4.50 EUR");
+async function buyTea(page, processor) {
   await page.goto(SHOP);
   await page.getByLabel("Payment processor").selectOption(processor);
   await button(page, "Buy Tea").click();
   await page.waitForURL(/orders\/\w+/);
-  const order = pathOf(page);
-  for (const [id, value] of Object.entries({ number: CARDS.challenged, expiry: "04/90", cvv: "737", holder: "Zoë" })) {
-    await frame.locator(`#${id}`).fill(value);
+  return pathOf(page);
+}
+
+async function typeCard(page, number, expiry) {
+  for (const [id, value] of Object.entries({ number, expiry, cvv: "737", holder: "Zoë" })) {
+    await page.frameLocator("iframe").locator(`#${id}`).fill(value);
   }
+}
+
+async function inBrowser(page, processor) {
+  const frame = page.frameLocator("iframe");
+  const pay = button(page, "Pay 4.50 EUR");
+  const order = await buyTea(page, processor);
+  await typeCard(page, CARDS.challenged, "04/89");
   await pay.click();
   await page.locator("[name=email]:invalid:focus").fill(FIELDS.email);
   await page.route(`${SETTINGS.form}/cards`, (route) => route.abort(), { times: 1 });
@@ -94,12 +83,10 @@ async function inBrowser(page, processor) {
   await page.getByText(FAILED).waitFor();
   await assertCharges(order, "declined");
 
-  // The second try uses the saved card. The customer leaves its challenge, and resumes it.
-  await page.getByRole("link", { name: "Mastercard ending in 5454" }).click();
-  await page.waitForURL(/card=/);
-  await frame.locator("#cvv").fill("737");
-  assert(await frame.locator("#number").isHidden());
-  await checkLayout(page, "saved");
+  assert.equal(await page.getByRole("link", { name: "ending in 5454" }).count(), 0);
+
+  // The second try has another date. The customer leaves its challenge, and resumes it.
+  await typeCard(page, CARDS.challenged, "04/90");
   await pay.click();
   await button(page, "Pass").waitFor();
   await page.goto(SHOP + order);
@@ -114,10 +101,40 @@ async function inBrowser(page, processor) {
   await page.getByText(PAID).waitFor();
   await assertRepeats(pathOf(page), order);
 
+  // A mistyped date is declined, and the saved card still pays.
+  const next = await buyTea(page, processor);
+  await page.getByLabel("E-mail").fill(FIELDS.email);
+  await typeCard(page, CARDS.challenged, "04/53");
+  await pay.click();
+  await page.getByText(FAILED).waitFor();
+  await page.getByRole("link", { name: "Mastercard ending in 5454, expires 04/2090" }).click();
+  await page.waitForURL(/card=/);
+  await frame.locator("#cvv").fill("737");
+  assert(await frame.locator("#number").isHidden());
+  await checkLayout(page, "saved");
+  await pay.click();
+  await button(page, "Pass").click();
+  await page.getByText(PAID).waitFor();
+  assert.deepEqual(
+    (await charges(next)).map(({ expiry }) => expiry),
+    ["2053-04", "2090-04"],
+  );
+
   await page.goto(SHOP);
   await checkLayout(page, "home");
   await button(page, "Remove").click();
   await page.getByText("No saved cards.").waitFor();
+}
+
+async function redirectByPost(page) {
+  const order = await buyTea(page, "adyen");
+  await page.getByLabel("E-mail").fill(FIELDS.email);
+  await typeCard(page, CARDS.challengedByPost, "04/90");
+  await button(page, "Pay 4.50 EUR").click();
+  await button(page, "Go to your bank").click();
+  await button(page, "Pass").click();
+  await page.getByText(PAID).waitFor();
+  await assertCharges(order, "paid");
 }
 
 async function assertRepeats(order, first) {
@@ -131,43 +148,6 @@ async function assertRepeats(order, first) {
   if (repeat.processor === "adyen") assert.equal(repeat.transaction_link_id, original.transaction_link_id);
 }
 
-/** A customer without a browser, who controls the order of events. */
-class Customer {
-  cookie = "";
-  shop = SHOP;
-
-  constructor(processor) {
-    this.processor = processor;
-  }
-
-  async send(path, fields, origin = SHOP) {
-    const post = fields && { method: "POST", body: new URLSearchParams(fields) };
-    const headers = { origin, cookie: this.cookie };
-    const response = await fetch(this.shop + path, { ...post, headers, redirect: "manual" });
-    this.cookie ||= response.headers.get("set-cookie").split(";")[0];
-    return response;
-  }
-
-  read = async (path) => (await this.send(path)).text();
-  order = async () => location(await this.send("/orders", { item: "Tea", processor: this.processor, amount: 1 }));
-  pay = (order, token, attempt = 0) => this.send(order, { ...FIELDS, token, attempt, amount: 1 });
-
-  async store(order, number, cvv = "737") {
-    const [, ticket] = (await this.read(order)).match(/ticket="(.*?)"/);
-    const body = JSON.stringify({ ticket, nonce: "ab".repeat(16), number, cvv, expiry: "2090-04", holder: "Ada" });
-    const headers = { "content-type": "application/json" };
-    const response = await fetch(`${SETTINGS.form}/cards`, { method: "POST", headers, body });
-    assert.equal(response.status, 200);
-    return (await response.json()).token;
-  }
-}
-
-/** Answers a challenge, and returns the path to which the bank sends the customer. */
-async function answer(challenge, result) {
-  const response = await fetch(challenge, { method: "POST", body: `result=${result}`, redirect: "manual" });
-  return location(response).replace(SHOP, "");
-}
-
 async function returns(ada) {
   const first = await ada.order();
   const second = await ada.order();
@@ -175,8 +155,8 @@ async function returns(ada) {
   const failure = await answer(location(await ada.pay(first, token)), "fail");
   await ada.send(`${failure}&redirect_status=succeeded&resultCode=Authorised`);
   assert.match(await ada.read(first), FAILED);
-  const challenge = location(await ada.pay(first, token, 1));
-  const otherSuccess = await answer(location(await ada.pay(second, token)), "pass");
+  const challenge = location(await ada.checkOut(first, CARDS.challenged, { attempt: 1 }));
+  const otherSuccess = await answer(location(await ada.checkOut(second, CARDS.challenged)), "pass");
   const [failed, open] = await charges(first);
   const early = failure.replace(failed.id, open.id);
   for (const path of [failure, early, failure.replace(failed.id, "forged"), "/return", otherSuccess, otherSuccess]) {
@@ -219,21 +199,35 @@ async function doubleClicksAndOtherCustomers(ada) {
 }
 
 async function doubts(ada) {
-  // The code 127 occurs in the challenge's address, so the node withholds that.
-  for (const [number, cvv, state] of [
-    [CARDS.unreadable, "737", "paid"],
-    [CARDS.serverError, "737", "paid"],
-    [CARDS.challenged, "127", "challenged"],
-  ]) {
+  for (const number of [CARDS.unreadable, CARDS.serverError]) {
     const order = await ada.order();
-    const token = await ada.store(order, number, cvv);
-    await ada.pay(order, token);
-    assert.match(await ada.read(order), UNKNOWN);
-    for (const attempt of [0, 1]) await ada.pay(order, token, attempt);
-    const canAsk = ada.processor === "stripe" && state === "challenged";
-    assert.match(await ada.read(order), canAsk ? WAITING : UNKNOWN);
-    await assertCharges(order, state);
+    const token = await ada.store(order, number);
+    for (const attempt of [0, 0, 1]) {
+      await ada.pay(order, token, attempt);
+      assert.match(await ada.read(order), UNKNOWN);
+    }
+    await assertCharges(order, "paid");
   }
+}
+
+/** The code 127 occurs in the challenge's address, so the node withholds that. Only Stripe can be asked for it. */
+async function withheldChallenge(ada) {
+  const order = await ada.order();
+  await ada.checkOut(order, CARDS.challenged, { cvv: "127" });
+  await ada.send(order, {});
+  assert.match(await ada.read(order), ada.processor === "stripe" ? WAITING : FAILED);
+  await assertCharges(order, "challenged");
+}
+
+async function wrongCode(ada) {
+  const order = await ada.order();
+  const token = await ada.store(order, CARDS.approved, "999");
+  for (const attempt of [0, 1]) await ada.pay(order, token, attempt);
+  assert.match(await ada.read(order), FAILED);
+  await assertCharges(order, "declined");
+  assert.match(await ada.read("/"), /No saved cards.*without a successful payment.*ending in 4444/s);
+  await ada.send(`/cards/${token}/remove`, {});
+  assert.doesNotMatch(await ada.read("/"), /ending in/);
 }
 
 async function processorDown(ada) {
@@ -267,28 +261,27 @@ async function crashesAndWrongAnswers() {
     const reply = await (url.includes("payment")
       ? callProcessor(method, url, headers, body)
       : fetch(SETTINGS.agent.url + url, { method, headers, body }));
-    response.writeHead(reply.status).end(await change(await reply.text()));
+    response.writeHead(reply.status).end(await change(await reply.text(), url));
   });
   await once(proxy.listen(0, "127.0.0.1").unref(), "listening");
   const settings = { ...structuredClone(SETTINGS), port: 0, database: "second.db" };
   for (const name of ["agent", "stripe", "adyen"]) settings[name].url = `http://127.0.0.1:${proxy.address().port}`;
-  writeFileSync(join(DIR, "second.json"), JSON.stringify(settings));
 
   const ada = new Customer("adyen");
   let shop;
   const start = async () => {
-    shop = spawn("python3", ["example/shop.py", "second.json"], { cwd: DIR, stdio: ["ignore", "pipe", "inherit"] });
-    const [line] = await once(shop.stdout, "data");
-    ada.shop = String(line).match(/http\S+/)[0];
+    shop = await startShop(settings);
+    ada.shop = shop.url;
   };
   try {
     await start();
     const order = await ada.order();
     const token = await ada.store(order, CARDS.approved);
-    change = async () => {
-      shop.kill("SIGKILL");
-      await once(shop, "exit");
+    const crashAfter = (call) => async (body, url) => {
+      if (url.endsWith(call)) await shop.kill();
+      return body;
     };
+    change = crashAfter("/forward");
     await assert.rejects(ada.pay(order, token));
     change = (body) => body;
     await start();
@@ -314,8 +307,19 @@ async function crashesAndWrongAnswers() {
       await ada.send(success);
       assert.match(await ada.read(order), PAID);
     }
+
+    // The shop crashes between a payment and the card's update, and the customer does not return to the order.
+    const renewal = await ada.order();
+    await ada.store(renewal, CARDS.approved);
+    change = crashAfter("/list");
+    await assert.rejects(ada.send(renewal, { ...FIELDS, token, attempt: 0, expiry: "2091-05" }));
+    await assertCharges(renewal, "paid");
+    change = (body) => body;
+    settings.give_up_seconds = 1;
+    await start();
+    await ada.sees("/", /4444, expires 05\/2091/);
   } finally {
-    shop.kill();
+    await shop.kill();
   }
 }
 
@@ -330,6 +334,8 @@ async function processorChecksRequests() {
   assert.equal(await status("/v72/payments", adyen), 422);
 }
 
+// answers.mjs tests the webhooks. Here they would hide what the shop does without them.
+await control({ webhooks: "held" });
 const browser = await launch();
 try {
   const page = await browser.newPage({ locale: "en-GB" });
@@ -338,12 +344,15 @@ try {
   page.on("pageerror", (error) => errors.push(error));
   page.on("console", (line) => /Content Security/.test(line.text()) && errors.push(line.text()));
   for (const processor of ["stripe", "adyen"]) await inBrowser(page, processor);
+  await redirectByPost(page);
   assert.deepEqual(errors, []);
 } finally {
   await browser.close();
 }
 for (const processor of ["stripe", "adyen"]) {
-  for (const check of [returns, doubleClicksAndOtherCustomers, doubts]) await check(new Customer(processor));
+  for (const check of [returns, doubleClicksAndOtherCustomers, doubts, withheldChallenge, wrongCode]) {
+    await check(new Customer(processor));
+  }
 }
 await processorDown(new Customer("stripe"));
 await crashesAndWrongAnswers();
