@@ -1,5 +1,7 @@
 """Which of a customer's cards count as saved, and what a payment changes about them."""
 
+import re
+
 import orders
 import processors
 from orders import Order
@@ -11,6 +13,12 @@ def of_customer(customer: str) -> list[Json]:
     paid = {order.token for order in orders.find("customer", customer) if order.state == "paid"}
     cards = saved_cards(customer)
     return [card | {"has_worked": card["token"] in paid or card["has_transaction_id"]} for card in cards]
+
+
+def typed_expiry(customer: str, token: str, posted: str) -> str:
+    """The posted date, if it is new. For a saved card the form posts the stored one, which must not undo a renewal."""
+    is_date = re.fullmatch("[0-9]{4}-[0-9]{2}", posted)
+    return posted if is_date and posted != stored(customer, token).get("card_expiry") else ""
 
 
 def expiry_values(order: Order, token: str) -> dict[str, str]:

@@ -13,7 +13,9 @@ from processors import Result
 from services import SETTINGS, CallFailed, call, log, logging_errors, vault
 
 GIVE_UP_SECONDS = SETTINGS["give_up_seconds"]
-CHECK_SECONDS = min(60, GIVE_UP_SECONDS / 10)  # Well within a forward's five minutes of validity.
+CHECK_SECONDS = min(60, GIVE_UP_SECONDS / 10)  # Well within a forward's validity.
+# The rest of ten minutes allows for differing clocks. After a restore, new forwards are in doubt for that long.
+VALID_FOR_SECONDS = 570
 
 
 def charge(order: Order, token: str, route: str, values: dict[str, str]) -> None:
@@ -52,8 +54,9 @@ def check(order: Order) -> None:
 def send(order: Order) -> None:
     # With the same idempotency key and time, the node sends the card at most once, even if it has been restored.
     first = {"first_attempt_at": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(order.first_attempt_at))}
+    forward = json.loads(order.forward) | first | {"valid_for_seconds": VALID_FOR_SECONDS}
     try:
-        response = vault("forward", order.reference, **first, **json.loads(order.forward))
+        response = vault("forward", order.reference, **forward)
     except CallFailed as error:
         log.warning("%s: %s", order.reference, error)
         # An error does not prove that the card was never sent. A successful cancellation does.
@@ -84,6 +87,8 @@ def record(order: Order, result: Result) -> None:
     is_other_price = result.amount and result.amount != {"value": order.amount, "currency": orders.CURRENCY}
     if result.reference not in references or is_other_price:
         log.error("%s: the payment %s does not match the order", order.id, result.payment_id)
+        if result.outcome == "paid":
+            mark_for_refund(order, result)
     elif result.outcome == "paid":
         record_payment(order, result)
     elif order.is_waiting and result.reference == order.reference:
@@ -103,17 +108,13 @@ def record_progress(order: Order, result: Result) -> None:
 
 
 def record_payment(order: Order, result: Result) -> None:
-    if order.state == "paid" and result.reference != order.paid_reference:
-        # Only a processor that charges an attempt after reporting its failure can cause a second payment.
-        log.error("%s was already paid: refund the payment %s", order.id, result.payment_id)
-        order.to_refund = " ".join(sorted({*order.to_refund.split(), result.reference}))
-        orders.save(order)
-        return
-
-    # A webhook may lack the transaction IDs that the customer's return then brings.
-    adds_ids = result.transaction_id and not order.transaction_id
-    if order.state == "paid" and not adds_ids:
-        return
+    if order.state == "paid":
+        has_other_id = order.payment_id and result.payment_id and order.payment_id != result.payment_id
+        if result.reference != order.paid_reference or has_other_id:
+            return mark_for_refund(order, result)
+        # A webhook may have come first, without the IDs that later charges need.
+        if order.transaction_id or not result.transaction_id:
+            return
 
     forward = json.loads(order.forward or "{}")
     if result.reference == processors.text(forward, "values.reference"):
@@ -131,6 +132,14 @@ def record_payment(order: Order, result: Result) -> None:
         cards.update(order)
 
 
+def mark_for_refund(order: Order, result: Result) -> None:
+    """A processor has charged another amount, or an attempt whose failure it had reported."""
+    if result.reference not in order.to_refund.split():
+        log.error("%s: refund the payment %s", order.id, result.payment_id)
+        order.to_refund = f"{order.to_refund} {result.reference}".strip()
+        orders.save(order)
+
+
 def watch() -> None:
     """Finishes the orders whose customers do not return."""
     while True:
@@ -145,6 +154,6 @@ def watch() -> None:
 def close_if_overdue(order: Order) -> None:
     """No webhook comes for a request that the processor never got, and perhaps none for an abandoned challenge."""
     if order.is_waiting and time.time() > order.first_attempt_at + GIVE_UP_SECONDS:
-        log.warning("%s: closed without a result", order.reference)
+        log.warning("%s: closed without a result; cancel any amount that the processor holds for it", order.reference)
         order.state = "closed"  # Silence proves no failure, so the order gets no further attempt.
         orders.save(order)

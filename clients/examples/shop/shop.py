@@ -106,7 +106,7 @@ def change_order(order: Order, path: str, form: Fields) -> str:
     # A form is good for one attempt, so that a double click does not try a declined card twice.
     if order.state == "open" and form.get("attempt") == str(order.attempt) and "token" in form:
         order.email = form.get("email", "")
-        order.expiry = form["expiry"] if re.fullmatch("[0-9]{4}-[0-9]{2}", form.get("expiry", "")) else ""
+        order.expiry = cards.typed_expiry(order.customer, form["token"], form.get("expiry", ""))
         values = processors.values_with_holder(order, form) | cards.expiry_values(order, form["token"])
         payments.charge(order, form["token"], f"{order.processor}-pay-3ds", values)
 
