@@ -52,10 +52,13 @@ fn copies(rows: &[Row], card: &Card) -> Vec<[&'static str; 4]> {
     copies
 }
 
-/// Gives each row the first value that any copy of its card has.
+/// Gives each row the first date, the first name and the first pair of IDs that any copy of its card has.
 fn merged(rows: &[Row]) -> Vec<Row> {
-    let value = |card: &Card, n: usize| copies(rows, card).iter().map(|copy| copy[n]).find(|text| !text.is_empty());
-    rows.iter().map(|(card, _)| (card.clone(), std::array::from_fn(|n| value(card, n).unwrap_or_default()))).collect()
+    let value = |card: &Card, n: usize| {
+        let has_it = |copy: &[&str; 4]| if n < 2 { !copy[n].is_empty() } else { copy[2..] != ["", ""] };
+        copies(rows, card).into_iter().find(has_it).map_or("", |copy| copy[n])
+    };
+    rows.iter().map(|(card, _)| (card.clone(), std::array::from_fn(|n| value(card, n)))).collect()
 }
 
 async fn check_pair(world: &World, client: &Client, seed: u64) {
@@ -65,7 +68,7 @@ async fn check_pair(world: &World, client: &Client, seed: u64) {
     // The first file with a card stores it.
     let before: BTreeMap<_, _> = merged(&second).into_iter().chain(merged(&first)).collect();
     let mut model = before.clone();
-    let sent = merged(&second);
+    let sent: Vec<Row> = second.iter().map(|(card, _)| (card.clone(), copies(&second, card)[0])).collect();
     let mut listed = Vec::new();
     let mut foreseen = Vec::new();
     let mut added = std::collections::HashSet::new();

@@ -2,6 +2,7 @@
 
 use super::mapping;
 use super::rows::Card;
+use super::survey::Survey;
 use super::transfer::to_row;
 use super::update::{StoredCards, reason};
 use serde_json::json;
@@ -38,6 +39,7 @@ pub async fn run(stored: &StoredCards<'_>, path: &Path) -> anyhow::Result<Comman
         position.store(origin.line, Ordering::Relaxed);
         let Some(token) = tokens.get(&origin.line) else {
             report.without_token.push(origin.line);
+            report.text.push(format!("line {}: it has no token; see the import's --rejects file", origin.line));
             continue;
         };
         let verdict = match judge(stored, card, token).await {
@@ -56,7 +58,7 @@ pub async fn run(stored: &StoredCards<'_>, path: &Path) -> anyhow::Result<Comman
     for (line, token) in tokens {
         report.add(line, &token, Verdict::Unchecked(why));
     }
-    Ok(report.render())
+    Ok(report.render(survey))
 }
 
 async fn judge(stored: &StoredCards<'_>, card: Card, token: &CardToken) -> Result<Verdict, ClientError> {
@@ -116,8 +118,12 @@ impl Report {
         }
     }
 
-    fn render(self) -> CommandOutput {
+    fn render(self, survey: &Survey) -> CommandOutput {
         let Self { good, deleted, dead, unchecked, without_token, stopped_by, mut text } = self;
+        text.extend(survey.duplicate_lines());
+        if !survey.duplicates.cards.is_empty() {
+            text.push(field("next", "0.4.0 kept the first copy's expiry date; compare with --update --dry-run"));
+        }
         text.push(field("tokens", format!("{good} good, {} dead, {deleted} deleted since", dead.len())));
         text.push(field("not checked", format!("{}, and {} cards have no row", unchecked.len(), without_token.len())));
         text.extend(stopped_by.iter().map(|error| field("stopped by", error)));
@@ -129,7 +135,7 @@ impl Report {
         };
         let document = json!({
             "good": good, "deleted": deleted, "dead": dead, "unchecked": unchecked, "without_token": without_token,
-            "stopped_by": stopped_by.map(|error| error.to_string()),
+            "stopped_by": stopped_by.map(|error| error.to_string()), "duplicates": survey.duplicates.cards,
         });
         CommandOutput::with_exit(exit, text.join("\n"), document)
     }

@@ -38,6 +38,9 @@ pub struct Duplicate {
     #[serde(skip)]
     is_ambiguous: bool,
     #[serde(skip)]
+    latest: CardDetails,
+    /// The latest copy's details, with its gaps filled from the others.
+    #[serde(skip)]
     details: CardDetails,
 }
 
@@ -48,10 +51,13 @@ impl Duplicate {
 
         let mut merged = Self::default();
         for (line, copy) in copies {
-            let is_tie = !merged.lines.is_empty() && copy.expiry == merged.details.expiry;
-            merged.is_ambiguous |= is_tie && texts(&copy) != texts(&merged.details);
-            merged.lines.push(line);
             merged.details = fill_gaps(merged.details, &copy);
+            if merged.lines.is_empty() {
+                merged.latest = copy;
+            } else if copy.expiry == merged.latest.expiry {
+                merged.is_ambiguous |= texts(&copy) != texts(&merged.latest);
+            }
+            merged.lines.push(line);
         }
         merged
     }
@@ -64,8 +70,11 @@ fn texts(details: &CardDetails) -> [Option<&String>; 3] {
 fn fill_gaps(mut details: CardDetails, other: &CardDetails) -> CardDetails {
     details.expiry = details.expiry.or_else(|| other.expiry.clone());
     details.holder = details.holder.or_else(|| other.holder.clone());
-    details.transaction_id = details.transaction_id.or_else(|| other.transaction_id.clone());
-    details.transaction_link_id = details.transaction_link_id.or_else(|| other.transaction_link_id.clone());
+    // Both IDs must name the same payment.
+    if details.transaction_id.is_none() && details.transaction_link_id.is_none() {
+        details.transaction_id.clone_from(&other.transaction_id);
+        details.transaction_link_id.clone_from(&other.transaction_link_id);
+    }
     details
 }
 
@@ -101,6 +110,12 @@ impl Duplicates {
     /// Whether the copies with the latest date differ, so that nothing says which is the newer one.
     pub fn is_ambiguous(&self, line: u64) -> bool {
         self.get(line).is_some_and(|card| card.is_ambiguous)
+    }
+
+    /// Gives the card of a line its latest copy's details. An older copy's must not replace stored ones.
+    pub fn latest(&self, line: u64, card: Card) -> Card {
+        let Some(duplicate) = self.get(line) else { return card };
+        Card { details: fill_gaps(CardDetails::new(), &duplicate.latest), ..card }
     }
 
     /// Gives the card of a line the merged details, if it has copies.

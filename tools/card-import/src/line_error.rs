@@ -44,7 +44,10 @@ pub enum LineError {
         kind: CellKind,
     },
     /// The subject is a card number, which must not be stored in plaintext.
-    #[error("the subject is a card number, or looks like one: if it is a customer number, pass --subject-prefix c")]
+    #[error(
+        "the subject is a card number, or looks like one: if it is a customer number, pass --subject-prefix c. That \
+         renames every subject, so first delete the tokens that a run without it has stored"
+    )]
     SubjectCard,
     /// The prefix does not make the subject acceptable.
     #[error("the card number is invalid or is in the subject, or the subject is damaged or too long for its prefix")]
@@ -97,7 +100,7 @@ pub enum LineError {
     /// The card ID cannot be copied to the output file.
     #[error(
         "the card ID looks like a card number, has lost its last digits, or is not valid UTF-8: if it is a \
-         processor's reference, pass --card-id-prefix r"
+         processor's reference, pass --card-id-prefix r. With `--reuse random`, import only the rejected lines again"
     )]
     CardId,
 }

@@ -96,7 +96,7 @@ impl StoredCards<'_> {
                 updates.add(origin, &CONFLICT);
                 continue;
             }
-            let (row, details) = to_row(self.file.survey.duplicates.merged(origin.line, card), origin.line);
+            let (row, details) = to_row(self.file.survey.duplicates.latest(origin.line, card), origin.line);
             let subject = row.subject.clone();
             let mut outcome = Outcome::Added;
             for token in self.search(row).await? {
@@ -105,7 +105,8 @@ impl StoredCards<'_> {
                 if is_same_card && stored.token.state == "active" {
                     outcome = compare_expiry(&details, &stored);
                     break;
-                } else if is_same_card {
+                } else if is_same_card && stored.token.state != "expired" {
+                    // An import replaces an expired token, so that card counts as added.
                     outcome = Outcome::Skipped("the token is not active");
                 }
             }
@@ -130,7 +131,7 @@ impl StoredCards<'_> {
             let Some(token) = tokens.get(&line).filter(|_| line > last_done_line) else { continue };
             // If the response is lost, this half of the entry tells the next run so.
             write!(list, "{line},{token},")?;
-            let card = self.file.survey.duplicates.merged(line, card);
+            let card = self.file.survey.duplicates.latest(line, card);
             let outcome = match self.file.survey.duplicates.is_ambiguous(line) {
                 true => CONFLICT,
                 false if new_lines.binary_search(&line).is_ok() => Outcome::Added,
