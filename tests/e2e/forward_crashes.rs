@@ -178,22 +178,27 @@ async fn assert_only_new_forwards_count_as_unsent(
     let home = cluster.at(0);
     let pay = || charge(token, "pay-cvv", 100);
 
+    let without_time = signed_as(&home, pay(), undated);
+    let doubt = home.forward(&without_time).await.unwrap_err();
+    let doubt = doubt.refused().unwrap();
+    assert_eq!([doubt.exact_reason(), &doubt.metadata["this_attempt"]], ["FORWARD_IN_DOUBT", "CVV_MISSING"]);
+
     give_cvv(&home, token).await;
     let retry = signed_as(&home, pay().first_attempt_at(first_attempt), dated);
     assert_eq!(code(home.forward(&retry).await), "FORWARD_IN_DOUBT");
     assert_eq!(code(home.cancel_forward(dated, first_attempt).await), "FORWARD_IN_DOUBT");
 
-    let invalid = || pay().value("unknown", "x");
-    let doubt = home.forward(&signed_as(&home, invalid(), undated)).await.unwrap_err();
-    let doubt = doubt.refused().unwrap();
-    assert_eq!([doubt.exact_reason(), &doubt.metadata["this_attempt"]], ["FORWARD_IN_DOUBT", "ROUTE_VALUE_INVALID"]);
+    // A forward in doubt is never sent afterwards.
+    for _ in 0..2 {
+        assert_eq!(code(home.forward(&without_time).await), "FORWARD_IN_DOUBT");
+    }
     assert_eq!(code(home.cancel_request(undated).await), "FORWARD_IN_DOUBT");
     let report = home.request_report(undated).await.unwrap();
     assert_eq!((report.request.state, report.is_in_doubt), (RequestState::Received, true));
 
     let id = home.new_request_id().unwrap();
     let now = admins::now();
-    let new = signed_as(&home, invalid().first_attempt_at(now), id);
+    let new = signed_as(&home, pay().value("unknown", "x").first_attempt_at(now), id);
     assert_eq!(code(home.forward(&new).await), "ROUTE_VALUE_INVALID");
     home.cancel_forward(id, now).await.unwrap();
     assert_eq!(code(home.forward(&new).await), "CANCELLED");

@@ -31,6 +31,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::reason::Class;
 use tally_domain::{ActionKind, Edition, EditionRule, ExactReason, Intent, Reason, Refusal, Subject, UnixMillis};
+use tally_ports::store::RequestState;
 use tally_ports::store::tokens::TokenRow;
 use tally_proto::v1;
 use tally_routes::Route;
@@ -136,9 +137,7 @@ fn admit(
     let (permit, loaded) = vault::with_domain(&ctx.vault, verified, |verified, domain, loaded| {
         // This comes first, because every other error would tell the caller that nothing was sent.
         if loaded.is_some() && domain.record.tenant == verified.intent().tenant {
-            let not_before = verified.intent().not_before;
-            let first_attempt = request.first_attempt_at_ms.map_or(not_before, UnixMillis);
-            restore_fence::check(ctx, not_before.min(first_attempt))?;
+            check_restore(ctx, verified.intent(), request.first_attempt_at_ms.map(UnixMillis))?;
         }
         admit_forward(verified, domain, already_completed, ctx.name(), &bundle, now())
     })?;
@@ -158,6 +157,26 @@ fn admit(
         return Err(ExactReason::CVV_MISSING.into());
     }
     Ok((permit, Forward { loaded, row, route, values, edition: bundle.edition() }))
+}
+
+/// Checks that a restore of this node does not rule out sending the forward.
+fn check_restore(ctx: &ForwardContext, intent: &Intent, first_attempt: Option<UnixMillis>) -> Result<(), Refusal> {
+    let not_before = intent.not_before;
+    restore_fence::check(ctx, not_before.min(first_attempt.unwrap_or(not_before)))?;
+
+    let never_sent = restore_fence::check_never_sent(ctx, not_before, first_attempt);
+    let Some(doubt) = never_sent.err().filter(|refusal| refusal.reason == Reason::InDoubt) else { return Ok(()) };
+
+    // An earlier refusal was reported as in doubt, and that promises that the node sends nothing afterwards.
+    let earlier = match ctx.store.request(&intent.tenant, &intent.request_id)?.map(|row| row.state) {
+        Some(RequestState::Refused(code)) => Reason::parse(&code),
+        _ => None,
+    };
+    match earlier {
+        Some(Reason::InDoubt | Reason::Contention) => Err(doubt),
+        Some(reason) if means_not_sent(&reason.into()) => Err(doubt),
+        _ => Ok(()),
+    }
 }
 
 /// Reads the subject and the values, and checks them against the intent's commitment.
