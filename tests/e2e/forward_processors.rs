@@ -91,6 +91,12 @@ async fn the_example_routes_match_the_vendors_sdks_and_processors_are_reloaded()
     wait_until("the outbound process dies with its node", async || !status().contains("VmLck:")).await;
 }
 
+#[test]
+fn the_vendors_sdks_read_the_answers_and_webhooks_of_the_shops_test_processor() {
+    let script = tally_checkout::path("tests/e2e/processors/shop_processor.py");
+    stock::run_ok(Command::new(stock::processors()).arg(script));
+}
+
 fn example_routes() -> String {
     std::fs::read_to_string(tally_checkout::path("policy/examples/cards/routes.toml")).unwrap()
 }

@@ -367,6 +367,7 @@ fn request_id_or_new(client: &Client, given: Option<RequestId>) -> anyhow::Resul
 fn token_document(card: &CardInfo) -> Value {
     let mut document = json!(card.token);
     add_member(&mut document, "card_expiry", card.card_expiry.map(|date| date.to_string()));
+    add_member(&mut document, "has_transaction_id", card.has_transaction_id);
     add_member(&mut document, "revision", card.revision);
     document
 }
@@ -379,6 +380,7 @@ fn token_lines(card: &CardInfo) -> Vec<String> {
         fields.push(field("card", format!("{bin}…{last4}, {} digits", t.digits)));
     }
     fields.extend(card.card_expiry.map(|date| field("expiry", date)));
+    fields.extend(card.has_transaction_id.map(|has| field("scheme ID", if has { "stored" } else { "none" })));
     fields.extend(t.brand.as_ref().map(|_| field("revision", card.revision)));
     fields.extend(t.subject.as_ref().map(|subject| field("subject", subject)));
     fields.extend(t.expires_at.map(|at| field("expires", utc(at))));

@@ -1197,6 +1197,9 @@ pub struct CancelRequestRequest {
     /// the client's intent key.
     #[prost(message, optional, tag = "1")]
     pub cancellation: ::core::option::Option<Envelope>,
+    /// As in ForwardRequest. It counts only if this call goes to the forward's home node.
+    #[prost(uint64, optional, tag = "2")]
+    pub first_attempt_at_ms: ::core::option::Option<u64>,
 }
 /// The message that a client signs to cancel a request. It must be encoded canonically.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1515,7 +1518,8 @@ pub struct Request {
     pub intent_digest: ::prost::alloc::vec::Vec<u8>,
     #[prost(enumeration = "RequestState", tag = "7")]
     pub state: i32,
-    /// The error reason, if the request was refused.
+    /// The error reason, if the request was refused. A refused forward that may have been sent nevertheless has the
+    /// state RECEIVED and the reason IN_DOUBT.
     #[prost(string, tag = "8")]
     pub reason: ::prost::alloc::string::String,
     /// The result, if a signature was completed.
@@ -5066,6 +5070,10 @@ pub struct ForwardRequest {
     /// Whether the node checks the request that the intent names in `repeats`. Nodes of 0.3.0 ignore this field.
     #[prost(enumeration = "RepeatsCheck", tag = "5")]
     pub repeats_check: i32,
+    /// When the caller first used this request ID. A restored node does not send a forward that predates its restore.
+    /// Without this time, it answers FORWARD_IN_DOUBT instead of a refusal for a day. Nodes of 0.4.0 ignore this field.
+    #[prost(uint64, optional, tag = "6")]
+    pub first_attempt_at_ms: ::core::option::Option<u64>,
 }
 /// A value that a caller supplies to a route, or that a processor has returned.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5099,6 +5107,9 @@ pub struct ForwardResponse {
     /// The idempotency key that the processor received.
     #[prost(string, tag = "7")]
     pub idempotency_key: ::prost::alloc::string::String,
+    /// Whether the request contained the card's CVV. Absent if a node of 0.4.0 or earlier has sent the request.
+    #[prost(bool, optional, tag = "8")]
+    pub cvv_sent: ::core::option::Option<bool>,
 }
 /// The check that `repeats` names a forward that the node has sent, with the same card token, route, amount and
 /// currency. If it fails, the node returns ROUTE_VALUE_INVALID.
@@ -14296,7 +14307,7 @@ pub struct TokenCallBody {
     /// The commitment to a card. See TokenizeRequest.salt and SearchRequest.salt.
     #[prost(bytes = "vec", tag = "5")]
     pub card: ::prost::alloc::vec::Vec<u8>,
-    /// The commitment to a subject. See DeleteTokenRequest.salt.
+    /// The commitment to a subject or a purge. See DeleteTokenRequest.salt and TokenPurge.
     #[prost(bytes = "vec", tag = "6")]
     pub subject: ::prost::alloc::vec::Vec<u8>,
     /// The maximum number of rows, for a stream.
@@ -14559,7 +14570,7 @@ pub struct SearchResponse {
     /// The name of the home node.
     #[prost(string, tag = "2")]
     pub home: ::prost::alloc::string::String,
-    /// The matching card tokens, at most 100.
+    /// The matching card tokens, at most 100, including expired, used-up and suspended ones.
     #[prost(string, repeated, tag = "3")]
     pub tokens: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -14638,6 +14649,9 @@ pub struct TokenInfo {
     /// The number of times that the card's stored details have been updated. UpdateCard must name it.
     #[prost(uint32, tag = "12")]
     pub revision: u32,
+    /// Whether a network transaction ID is stored with the card. Nodes of 0.4.0 and earlier leave it out.
+    #[prost(bool, optional, tag = "13")]
+    pub has_transaction_id: ::core::option::Option<bool>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SuspendTokenRequest {
@@ -14686,6 +14700,20 @@ pub struct DeleteTokenRequest {
     /// If set, deletes all card tokens of this subject.
     #[prost(string, tag = "3")]
     pub subject: ::prost::alloc::string::String,
+    /// If set, deletes expired card tokens instead. It needs a bundle of edition 5.
+    #[prost(message, optional, tag = "4")]
+    pub purge: ::core::option::Option<TokenPurge>,
+}
+/// Selects up to 1,000 expired card tokens. The intent commits to it in place of a subject, with the tag "tally/v1/purge"
+/// and two fields: `after`, and one byte that is 1 for a dry run and 0 otherwise.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TokenPurge {
+    /// The `next` of the previous response. Empty for the first batch.
+    #[prost(string, tag = "1")]
+    pub after: ::prost::alloc::string::String,
+    /// Whether the card tokens are only counted.
+    #[prost(bool, tag = "2")]
+    pub dry_run: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteTokenResponse {
@@ -14694,9 +14722,12 @@ pub struct DeleteTokenResponse {
     /// The name of the home node.
     #[prost(string, tag = "2")]
     pub home: ::prost::alloc::string::String,
-    /// The number of card numbers that were destroyed.
+    /// The number of card numbers that were destroyed, or that a dry run would destroy.
     #[prost(uint64, tag = "3")]
     pub deleted: u64,
+    /// For a purge, the value of `after` for the next batch. Empty after the last batch.
+    #[prost(string, tag = "4")]
+    pub next: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 #[prost(skip_debug)]
@@ -15197,7 +15228,7 @@ pub mod token_service_client {
                 .insert(GrpcMethod::new("tally.v1.TokenService", "ResumeToken"));
             self.inner.unary(req, path, codec).await
         }
-        /// Destroys the card number of one card token, or all card numbers of a subject.
+        /// Destroys the card number of one card token, all card numbers of a subject, or a batch of expired card tokens.
         pub async fn delete_token(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteTokenRequest>,
@@ -15388,7 +15419,7 @@ pub mod token_service_server {
             tonic::Response<super::ResumeTokenResponse>,
             tonic::Status,
         >;
-        /// Destroys the card number of one card token, or all card numbers of a subject.
+        /// Destroys the card number of one card token, all card numbers of a subject, or a batch of expired card tokens.
         async fn delete_token(
             &self,
             request: tonic::Request<super::DeleteTokenRequest>,

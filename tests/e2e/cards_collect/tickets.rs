@@ -3,7 +3,7 @@
 use super::{Collector, charge, submission, submission_by, with};
 use crate::harness::cards::CANARY;
 use crate::harness::cluster::Cluster;
-use crate::harness::processor::Processor;
+use crate::harness::processor::TestProcessor;
 use serde_json::{Value, json};
 use std::path::Path;
 use tally_client::ticket::{Requirement, Ticket};
@@ -78,7 +78,7 @@ pub(super) async fn give_one_cvv_to_a_saved_card(
 pub(super) async fn keep_the_details_of_a_known_card(
     cluster: &Cluster,
     collector: &Collector,
-    processor: &Processor,
+    processor: &TestProcessor,
     token: &CardToken,
 ) {
     let typo = || {

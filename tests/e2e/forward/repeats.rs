@@ -112,6 +112,7 @@ async fn send_without_lookup(
         subject: CUSTOMER.into(),
         values: vec![v1::ForwardValue { name: "reference".into(), value: "order-a".into() }],
         repeats_check: check.into(),
+        first_attempt_at_ms: None,
     };
     let mut home = ForwardServiceClient::new(raw::as_client(cluster, 0).await);
     home.forward(request).await.map(tonic::Response::into_inner)
