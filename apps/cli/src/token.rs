@@ -53,7 +53,7 @@ pub enum Token {
     /// Tokenize the cards in a CSV, NDJSON or Stripe export file, which may be encrypted with OpenPGP.
     ///
     /// To resume an interrupted import, run the same command again.
-    Import(tally_card_import::Import),
+    Import(Box<tally_card_import::Import>),
     /// Encrypt all cards of a token domain to a recipient that the policy bundle names.
     Export(export::Export),
     /// Print the recipients.toml table for an OpenPGP public key.

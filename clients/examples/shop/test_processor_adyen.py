@@ -1,5 +1,7 @@
 """Adyen's payments and notifications. See test_processor_cards.py for the sources."""
 
+from __future__ import annotations
+
 import hmac
 import json
 from base64 import b64encode

@@ -1,5 +1,7 @@
 """What the test processor has received and charged. It keeps neither card numbers nor security codes."""
 
+from __future__ import annotations
+
 import re
 import secrets
 import time

@@ -10,6 +10,8 @@
 [Q]  The vendors' lists of errors, as other projects quote them
 """
 
+from __future__ import annotations
+
 from dataclasses import dataclass
 from typing import Literal, NamedTuple
 

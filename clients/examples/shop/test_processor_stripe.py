@@ -1,5 +1,7 @@
 """Stripe's PaymentIntents, SetupIntents and events. See test_processor_cards.py for the sources."""
 
+from __future__ import annotations
+
 import re
 import secrets
 from urllib.parse import parse_qsl
