@@ -193,6 +193,7 @@ async fn assert_only_new_forwards_count_as_unsent(
         assert_eq!(code(home.forward(&without_time).await), "FORWARD_IN_DOUBT");
     }
     assert_eq!(code(home.cancel_request(undated).await), "FORWARD_IN_DOUBT");
+    assert_eq!(code(cluster.at(1).cancel_request(undated).await), "FORWARD_IN_DOUBT");
     let report = home.request_report(undated).await.unwrap();
     assert_eq!((report.request.state, report.is_in_doubt), (RequestState::Received, true));
 

@@ -124,6 +124,8 @@ impl Client {
         match answer {
             Ok(at_home) => Ok(at_home),
             Err(error) if has_reason(&error, Reason::DomainNotFound) => Ok(report),
+            // The profile lacks the home node, so asking again would not help.
+            Err(error) if has_reason(&error, Reason::HomeNode) => Err(error),
             // The home node may have lost the request in a restore.
             Err(error) if has_reason(&error, Reason::RequestNotFound) => Ok(in_doubt(report)),
             Err(error) => Err(ClientError::request_unknown(&report.silent, &error.to_string())),

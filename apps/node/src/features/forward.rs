@@ -167,14 +167,10 @@ fn check_restore(ctx: &ForwardContext, intent: &Intent, first_attempt: Option<Un
     let never_sent = restore_fence::check_never_sent(ctx, not_before, first_attempt);
     let Some(doubt) = never_sent.err().filter(|refusal| refusal.reason == Reason::InDoubt) else { return Ok(()) };
 
-    // An earlier refusal was reported as in doubt, and that promises that the node sends nothing afterwards.
-    let earlier = match ctx.store.request(&intent.tenant, &intent.request_id)?.map(|row| row.state) {
-        Some(RequestState::Refused(code)) => Reason::parse(&code),
-        _ => None,
-    };
-    match earlier {
-        Some(Reason::InDoubt | Reason::Contention) => Err(doubt),
-        Some(reason) if means_not_sent(&reason.into()) => Err(doubt),
+    // An earlier refusal may have been reported as in doubt, which promises that the node sends nothing afterwards.
+    // The store has only the last refusal, so a temporary one counts too.
+    match ctx.store.request(&intent.tenant, &intent.request_id)?.map(|row| row.state) {
+        Some(RequestState::Refused(code)) if code != Reason::ApprovalsRequired.as_str() => Err(doubt),
         _ => Ok(()),
     }
 }

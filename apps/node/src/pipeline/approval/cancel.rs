@@ -25,7 +25,8 @@ use tally_domain::key::change::join_names;
 use tally_domain::key::end::RetirementCertificate;
 use tally_domain::roster::Roster;
 use tally_domain::{
-    Action, ActionKind, ClientId, EditionRule, Epoch, NodeName, Quorum, Reason, Refusal, RequestId, Tenant, UnixMillis,
+    Action, ActionKind, ClientId, EditionRule, Epoch, ExactReason, NodeName, Quorum, Reason, Refusal, RequestId,
+    Tenant, UnixMillis,
 };
 use tally_ports::store::{
     ApprovalWrite, AttemptState, CancellationRow, Conflict, RequestState, ReserveId, StoreError, Write, WriteBatch,
@@ -90,6 +91,10 @@ pub async fn cancel(
             CancelResponse::Restored if executing_nodes.contains(&peer) => restored += 1,
             CancelResponse::Promised | CancelResponse::Restored | CancelResponse::Released => {}
         }
+    }
+    // A forward is cancelled as a reveal, and its home node alone executes it.
+    if restored > 0 && cancellation.action == Action::Reveal {
+        return Err(Refusal::from(ExactReason::FORWARD_IN_DOUBT).with("detail", "the home node was restored"));
     }
     let counts = ResponseCounts { executing_nodes: executing_nodes.len(), needed, promised, restored, released };
     outcome(has_result, counts).map_err(|refusal| match refusal.reason {
@@ -398,7 +403,8 @@ async fn collect_responses(
             if response.as_ref().is_err_and(|refusal| refusal.reason == Reason::AlreadySigned) {
                 return Some((peer, CancelResponse::Released));
             }
-            if response.as_ref().is_err_and(is_from_restored_node) {
+            let may_have_forwarded = |refusal: &Refusal| refusal.exact() == Some(ExactReason::FORWARD_IN_DOUBT);
+            if response.as_ref().is_err_and(|refusal| is_from_restored_node(refusal) || may_have_forwarded(refusal)) {
                 return Some((peer, CancelResponse::Restored));
             }
             let response = response.inspect_err(|refusal| {
