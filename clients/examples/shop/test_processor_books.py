@@ -64,15 +64,19 @@ def pay(charge: Charge, number: str, cvv: str, answer: Callable[[Charge], Reply]
     attempts = [other for other in received if (other.processor, other.idempotency_key) == key]
     for attempt in attempts:
         attempt.received = len(attempts)
+
+    forced = controls.pop("next", "")
+    behaviour = cards.CARDS.get(forced or number, Behaviour())
+    charge.behaviour = Behaviour() if behaviour.once and len(attempts) > 1 and not forced else behaviour
+    fault = charge.behaviour.stripe if charge.processor == "stripe" else charge.behaviour.adyen
+    # Credentials and rate limits are checked before the idempotency key [S2].
+    if fault and fault.status in (401, 429):
+        return fault
     if key in replies:
         return replies[key]
 
-    behaviour = cards.CARDS.get(controls.pop("next", number), Behaviour())
-    charge.behaviour = Behaviour() if behaviour.once and len(attempts) > 1 else behaviour
     if charge.behaviour.state:
         authorise(charge, number, cvv, charge.behaviour.state)
-
-    fault = charge.behaviour.stripe if charge.processor == "stripe" else charge.behaviour.adyen
     reply = fault or answer(charge)
     # An answer is stored only if the execution began, but then even an internal error is [S2].
     if charge.state or reply.status == 500:
@@ -90,9 +94,9 @@ def authorise(charge: Charge, number: str, cvv: str, state: State) -> None:
         move(charge, "declined", cards.CVV_DECLINED)
     elif charge.expiry.startswith(cards.WRONG_YEAR) or charge.expiry < time.strftime("%Y-%m"):
         move(charge, "declined", cards.EXPIRED)
-    elif state == "challenged" and not charge.holder_present:
+    elif state == "challenged" and not charge.holder_present and not charge.behaviour.always_challenges:
         move(charge, "paid")
-    elif state == "challenged" and not charge.return_url:
+    elif state == "challenged" and not (charge.holder_present and charge.return_url):
         move(charge, "declined", cards.NOT_AUTHENTICATED)
     else:
         move(charge, state, cards.ACQUIRER_ERROR if charge.behaviour.quirk == "acquirer_error" else cards.REFUSED)

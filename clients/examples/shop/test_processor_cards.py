@@ -35,6 +35,7 @@ class Behaviour:
     stripe: Reply | None = None  # Replaces the true answer. So does the next.
     adyen: Reply | None = None
     once: bool = False  # The fault spares later requests with the same idempotency key.
+    always_challenges: bool = False  # The bank then declines a charge without the holder.
     quirk: Literal["sparse", "redirect_by_post", "fails_later", "acquirer_error"] | None = None
 
 
@@ -72,7 +73,7 @@ CARDS = {
     "4000000000003220": Behaviour("challenged"),
     "5454545454545454": Behaviour("challenged"),
     "4000000000090011": Behaviour("paid", quirk="sparse"),
-    "4000000000090029": Behaviour("challenged", quirk="redirect_by_post"),
+    "4000000000090029": Behaviour("challenged", always_challenges=True, quirk="redirect_by_post"),
     "4000000000090037": Behaviour("pending"),
     "4000000000090045": Behaviour("pending", quirk="fails_later"),
     "4000000000090052": Behaviour("cancelled"),
