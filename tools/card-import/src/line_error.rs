@@ -46,7 +46,7 @@ pub enum LineError {
     /// The subject is a card number, which must not be stored in plaintext.
     #[error(
         "the subject is a card number, or looks like one: if it is a customer number, pass --subject-prefix c. That \
-         renames every subject, so first delete the tokens that a run without it has stored"
+         renames every subject, so after a run without it, import only the rejected lines, to a new --out file"
     )]
     SubjectCard,
     /// The prefix does not make the subject acceptable.

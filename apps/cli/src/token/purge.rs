@@ -2,8 +2,8 @@
 
 use serde_json::json;
 use tally_cli_support::output::{CommandOutput, Progress, field};
-use tally_client::Client;
-use tally_domain::KeyName;
+use tally_client::{Client, ClientError};
+use tally_domain::{KeyName, Reason};
 
 /// `tally token purge`
 #[derive(Debug, clap::Args)]
@@ -20,7 +20,7 @@ impl Purge {
     pub async fn run(self, client: &Client) -> anyhow::Result<CommandOutput> {
         let Self { domain, yes } = self;
         let _progress = Progress::start(if yes { "deleting expired tokens" } else { "counting expired tokens" }, None);
-        let mut batch = client.purge_tokens(&domain, None, !yes).await?;
+        let mut batch = client.purge_tokens(&domain, None, !yes).await.map_err(explain_old_node)?;
         let mut expired = batch.expired;
         while let Some(after) = batch.next {
             batch = client.purge_tokens(&domain, Some(&after), !yes).await?;
@@ -35,4 +35,12 @@ impl Purge {
         let document = json!({ "domain": domain.as_str(), "dry_run": !yes, "expired": expired, "deleted": deleted });
         Ok(CommandOutput::success(lines.join("\n"), document))
     }
+}
+
+/// A node of 0.4.0 takes the request for the deletion of a subject.
+fn explain_old_node(error: ClientError) -> anyhow::Error {
+    if error.refused().is_some_and(|refused| refused.reason == Reason::Malformed) {
+        return anyhow::anyhow!("the home node cannot purge tokens: update all nodes, and use a bundle of edition 5");
+    }
+    error.into()
 }
