@@ -108,8 +108,9 @@ pub fn integrity(body: &[u8]) -> String {
 
 /// Puts input.js in place of its import, because an integrity hash does not cover imported files.
 fn form_script() -> String {
-    let inline = |line: &'static str| if line.starts_with("import ") { include_str!("../web/input.js") } else { line };
-    include_str!("../web/form.js").split_inclusive('\n').map(inline).collect()
+    let (header, rest) = include_str!("../web/form.js").split_once("import {").unwrap_or_default();
+    let (_, code) = rest.split_once("from \"./input.js\";\n").unwrap_or_default();
+    [header, include_str!("../web/input.js"), code].concat()
 }
 
 fn origins(shop: &Shop) -> String {
