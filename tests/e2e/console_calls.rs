@@ -150,7 +150,7 @@ async fn node_acts_for_the_console_only_on_the_passkey_of_the_right_user() {
     assert_eq!(client.freezes().await.unwrap().len(), 1);
 }
 
-fn cancellation_of(intent: &Envelope) -> Cancellation {
+pub(crate) fn cancellation_of(intent: &Envelope) -> Cancellation {
     let Intent { cluster, tenant, client, request_id, key, action, .. } = Intent::read_unverified(intent).unwrap();
     Cancellation { cluster, tenant, client, request_id, intent_digest: content_digest(intent), key, action }
 }

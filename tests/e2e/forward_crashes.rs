@@ -1,5 +1,6 @@
 //! A forward is sent at most once, although its home node is killed, replaced by a replica or restored.
 
+use crate::console_calls::cancellation_of;
 use crate::forward::{CVV, charge, code, give_cvv, send, signed, store_card};
 use crate::harness::cards::{CANARY, create_domain};
 use crate::harness::cluster::{Cluster, ClusterSpec, tallyd};
@@ -193,7 +194,9 @@ async fn assert_only_new_forwards_count_as_unsent(
         assert_eq!(code(home.forward(&without_time).await), "FORWARD_IN_DOUBT");
     }
     assert_eq!(code(home.cancel_request(undated).await), "FORWARD_IN_DOUBT");
-    assert_eq!(code(cluster.at(1).cancel_request(undated).await), "FORWARD_IN_DOUBT");
+    let intent_key = cluster.clients["payouts-1"].intent_key();
+    let cancellation = cancellation_of(without_time.intent().envelope()).sign(&intent_key);
+    assert_eq!(code(cluster.at(1).send_cancellation(&cancellation).await), "FORWARD_IN_DOUBT");
     let report = home.request_report(undated).await.unwrap();
     assert_eq!((report.request.state, report.is_in_doubt), (RequestState::Received, true));
 

@@ -311,7 +311,10 @@ async function crashesAndWrongAnswers() {
     // The shop crashes between a payment and the card's update, and the customer does not return to the order.
     const renewal = await ada.order();
     await ada.store(renewal, CARDS.approved);
-    change = crashAfter("/list");
+    change = (body, url) => {
+      if (url.endsWith("/forward")) change = crashAfter("/list");
+      return body;
+    };
     await assert.rejects(ada.send(renewal, { ...FIELDS, token, attempt: 0, expiry: "2091-05" }));
     await assertCharges(renewal, "paid");
     change = (body) => body;

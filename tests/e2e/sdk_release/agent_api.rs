@@ -101,6 +101,7 @@ fn is_safe(keyword: &str, old: &Value, new: &Value, direction: Direction) -> boo
         "required" => wide.is_null() || wide == false || is_subset(wide, narrow),
         "enum" | "oneOf" => wide.is_null() || is_subset(narrow, wide),
         "pattern" => wide.is_null(),
+        "requestBody" => old.is_null() && new["required"] != true,
         "nullable" => wide == true,
         _ => PROSE.contains(&keyword) || (METHODS.contains(&keyword) && old.is_null()),
     }
@@ -134,6 +135,8 @@ fn comparison_tells_additions_from_breaking_changes() {
         ("/paths/~1v1~1payments", "get", json!({}), false),
         ("/paths/~1v1~1payments", "post", Value::Null, true),
         ("/paths/~1v1~1payments/post", "summary", json!("Other words."), false),
+        ("/paths/~1v1~1requests~1{id}~1cancel/post", "requestBody", json!({ "required": false }), false),
+        ("/paths/~1v1~1requests~1{id}~1cancel/post", "requestBody", json!({ "required": true }), true),
         ("/components/parameters/IdempotencyKey", "required", json!(true), true),
         ("/components/parameters/IdempotencyKey/schema", "maxLength", json!(1), true),
         ("/components/parameters/IdempotencyKey/schema", "maxLength", json!(100_000), false),
