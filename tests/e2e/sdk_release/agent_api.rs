@@ -25,7 +25,7 @@ fn read(file: &Path) -> Value {
     serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap()
 }
 
-/// Replaces references with their targets, and lists of parameters with maps.
+/// Replaces references with their targets, and lists of parameters and of combined schemas with maps.
 fn expand(value: &Value, document: &Value) -> Value {
     if let Some(reference) = value["$ref"].as_str() {
         return expand(document.pointer(reference.trim_start_matches('#')).unwrap(), document);
@@ -33,6 +33,9 @@ fn expand(value: &Value, document: &Value) -> Value {
     let member = |(key, member): (&String, &Value)| match expand(member, document) {
         Value::Array(list) if key == "parameters" => {
             (key.clone(), list.into_iter().map(|one| (format!("{} in {}", one["name"], one["in"]), one)).collect())
+        }
+        Value::Array(parts) if key == "allOf" => {
+            (key.clone(), parts.into_iter().enumerate().map(|(index, part)| (index.to_string(), part)).collect())
         }
         expanded => (key.clone(), expanded),
     };
