@@ -81,12 +81,16 @@ impl Manifest {
         for (path, entry) in &self.files {
             let address = format!("{}{path}", url.as_str());
             let failed = || format!("cannot fetch {address}");
-            let (head, mut body) = agent.get(&address).call().with_context(failed)?.into_parts();
+            let (head, mut body) = agent.get(&address).call().map_err(explain).with_context(failed)?.into_parts();
             let found = entry.compare(&head, &body.read_to_vec().with_context(failed)?);
             differences.extend(found.into_iter().map(|difference| format!("{path}: {difference}")));
         }
         Ok(differences)
     }
+}
+
+fn explain(error: ureq::Error) -> anyhow::Error {
+    tally_net::tls::explain_refusal(&error.to_string()).map_or_else(|| error.into(), anyhow::Error::msg)
 }
 
 impl Entry {

@@ -1,4 +1,5 @@
-//! Networking that a node and its helper share.
+//! Networking that a node, its helper and the tools share.
 
 pub mod dns;
 pub mod relay;
+pub mod tls;

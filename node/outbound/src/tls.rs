@@ -70,6 +70,11 @@ struct Verifier {
     algorithms: WebPkiSupportedAlgorithms,
 }
 
+fn explain(error: rustls::Error) -> rustls::Error {
+    let Some(text) = tally_net::tls::explain_refusal(&error.to_string()) else { return error };
+    rustls::OtherError(Arc::new(std::io::Error::other(text))).into()
+}
+
 impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
         &self,
@@ -79,8 +84,9 @@ impl ServerCertVerifier for Verifier {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let leaf = ParsedCertificate::try_from(leaf)?;
-        verify_server_cert_signed_by_trust_anchor(&leaf, &self.roots, intermediates, now, self.algorithms.all)?;
+        let leaf = ParsedCertificate::try_from(leaf).map_err(explain)?;
+        verify_server_cert_signed_by_trust_anchor(&leaf, &self.roots, intermediates, now, self.algorithms.all)
+            .map_err(explain)?;
         match &self.name {
             ExpectedName::Host => verify_server_name(&leaf, host)?,
             ExpectedName::Fixed(name) => {

@@ -3,6 +3,7 @@
 
 mod calls {
     pub mod authentication;
+    pub mod certificates;
     pub mod connections;
     pub mod process;
     pub mod responses;

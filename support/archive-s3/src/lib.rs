@@ -218,14 +218,13 @@ fn advice(status: u16, code: &str) -> &'static str {
 impl From<ureq::Error> for Failure {
     fn from(error: ureq::Error) -> Self {
         use ureq::Error::{ConnectProxyFailed, ConnectionFailed, HostNotFound, Io, Rustls, Timeout, Tls};
-        match error {
-            Timeout(_) => Self::Timeout,
-            Io(error) => Self::Connection(error.to_string()),
-            HostNotFound | ConnectionFailed | Tls(_) | Rustls(_) | ConnectProxyFailed(_) => {
-                Self::Connection(error.to_string())
-            }
+        let cause = match error {
+            Timeout(_) => return Self::Timeout,
+            Io(error) => error.to_string(),
+            HostNotFound | ConnectionFailed | Tls(_) | Rustls(_) | ConnectProxyFailed(_) => error.to_string(),
             // The other errors may quote the URL.
-            _ => Self::Connection("invalid HTTP message".into()),
-        }
+            _ => "invalid HTTP message".into(),
+        };
+        Self::Connection(tally_net::tls::explain_refusal(&cause).unwrap_or(cause))
     }
 }

@@ -178,5 +178,5 @@ fn failure(error: ureq::Error, secrets: &Secrets) -> Failure {
         // The other errors may quote the URL.
         _ => "invalid HTTP message".to_owned(),
     };
-    Failure::new(Kind::Unavailable, secrets.redact(&cause))
+    Failure::new(Kind::Unavailable, tally_net::tls::explain_refusal(&cause).unwrap_or_else(|| secrets.redact(&cause)))
 }
