@@ -237,9 +237,11 @@ fn read_chunk(
     number: u64,
 ) -> Result<Vec<u8>, ReplicaError> {
     let sql = "SELECT sealed FROM tally_piece WHERE snapshot = $1 AND number = $2";
-    let row = session.rows_sized(CHUNK_BYTES as usize, sql, &[&snapshot.id, &number.cast_signed()])?.pop();
-    let row =
-        row.ok_or_else(|| ReplicaError::Unreachable { cause: "a snapshot was replaced while it was read".into() })?;
-    let plain = replica.key.open(&snapshot.context(number), row.try_get(0)?);
+    let plain = match session.rows_sized(CHUNK_BYTES as usize, sql, &[&snapshot.id, &number.cast_signed()])?.pop() {
+        Some(row) => replica.key.open(&snapshot.context(number), row.try_get(0)?),
+        // Chunks are deleted only after their snapshot, so one that is still listed has lost this chunk.
+        None if newest(session)?.is_some_and(|listed| listed.id == snapshot.id) => None,
+        None => return Err(ReplicaError::Unreachable { cause: "a snapshot was replaced while it was read".into() }),
+    };
     plain.ok_or_else(|| ReplicaError::Damaged { what: format!("chunk {number} of the snapshot") })
 }
