@@ -4,12 +4,17 @@
 //! Every statement is a transaction of its own. So no replica that is paused holds a lock, and no `COMMIT` can report
 //! success for a transaction that has failed (rust-postgres issue 1334).
 
+mod login;
+
 use crate::ReplicaError;
 use crate::durability::{self, Durability, ServerSettings};
 use crate::lease::timeline;
 use futures_util::future::poll_fn;
-use std::collections::HashMap;
+use login::Login;
+use parking_lot::Mutex;
+use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
+use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -41,7 +46,7 @@ const SESSION_SETUP: &str = "SET lock_timeout = '2s'; SET default_transaction_is
     SET enable_seqscan = off; SET enable_bitmapscan = off; SET jit = off;
     SET client_min_messages = warning; SET tcp_keepalives_idle = 5; SET tcp_keepalives_interval = 1; SET tcp_keepalives_count = 3";
 
-/// How often each of two connections asks for its server process. A pooler that other clients also use could give a
+/// How often each connection asks for its server process. A pooler that other clients also use could give a
 /// connection the same process several times by chance.
 const POOLER_PROBES: usize = 4;
 
@@ -57,10 +62,12 @@ const FUNCTION_WITHHELD: [SqlState; 4] = [
 pub(crate) type Values<'a> = &'a [&'a (dyn ToSql + Sync)];
 
 /// The connection settings and durability requirements of a node's database. Contains the password.
+#[derive(Clone)]
 pub struct Database {
     config: Config,
     tls: Option<MakeRustlsConnect>,
     reload_tls: Option<Arc<dyn Fn() -> Option<rustls::ClientConfig> + Send + Sync>>,
+    reload_login: Option<Arc<dyn Fn() -> Config + Send + Sync>>,
     pub(crate) durability: Durability,
 }
 
@@ -86,13 +93,22 @@ impl Database {
             // With a fixed order, a first host that accepts and then hangs would use up the timeout of every attempt.
             .load_balance_hosts(LoadBalanceHosts::Random)
             .connect_timeout(CONNECT_TIMEOUT);
-        Ok(Self { config, tls: tls.map(MakeRustlsConnect::new), reload_tls: None, durability })
+        Ok(Self { config, tls: tls.map(MakeRustlsConnect::new), reload_tls: None, reload_login: None, durability })
     }
 
     /// Makes each new TLS connection use the result of `reload`, so that a renewed certificate needs no restart. If it
     /// returns nothing, the connection uses the settings given to [`Self::new`].
     pub fn with_tls_reload(self, reload: impl Fn() -> Option<rustls::ClientConfig> + Send + Sync + 'static) -> Self {
         Self { reload_tls: Some(Arc::new(reload)), ..self }
+    }
+
+    /// Makes each new connection use the user and password of the URL that `read` returns. Its errors are logged.
+    pub fn with_login_reload<Url: Deref<Target = String>>(
+        self,
+        read: impl Fn() -> Result<Url, String> + Send + Sync + 'static,
+    ) -> Self {
+        let login = Mutex::new(Login::new(self.config.clone()));
+        Self { reload_login: Some(Arc::new(move || login.lock().refresh(read()))), ..self }
     }
 
     /// Tests the connection.
@@ -106,10 +122,16 @@ impl Database {
 
     /// Checks that each connection has a server process of its own, and keeps it. Otherwise a session would lose its
     /// prepared statements and its settings, including `synchronous_commit`. This leaves nothing in a pooled session.
+    ///
+    /// It is a heuristic: a busy pooler can pass, and so can several behind one host name.
     pub(crate) fn check_no_pooler(&self) -> Result<(), ReplicaError> {
-        let one = self.open()?;
-        let other = self.open()?;
-        if one.server_process()? == other.server_process()? { Err(ReplicaError::Pooler) } else { Ok(()) }
+        let mut links = vec![self.open()?, self.open()?];
+        // With more connections than hosts, two share a host. The further ones are optional, so that a connection limit
+        // or a host that hangs does not prevent a start.
+        links.extend((1..self.config.get_hosts().len()).map_while(|_| self.open().ok()));
+
+        let processes = links.iter().map(Link::server_process).collect::<Result<HashSet<_>, _>>()?;
+        if processes.len() < links.len() { Err(ReplicaError::Pooler) } else { Ok(()) }
     }
 
     /// Logs in, and runs no statement.
@@ -117,26 +139,21 @@ impl Database {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = Driver(Some(runtime.map_err(|e| ReplicaError::System { what: format!("descriptors: {e}") })?));
         let has_warning = Arc::new(AtomicBool::new(false));
+        let config = self.reload_login.as_ref().map_or_else(|| self.config.clone(), |reload| reload());
         let client = match &self.tls {
             Some(tls) => {
                 let reloaded = self.reload_tls.as_ref().and_then(|reload| reload());
                 let tls = reloaded.map_or_else(|| tls.clone(), MakeRustlsConnect::new);
-                runtime.wait(RESPONSE_TIMEOUT, connect(&self.config, tls, has_warning.clone()))?
+                runtime.wait(RESPONSE_TIMEOUT, connect(&config, tls, has_warning.clone()))?
             }
-            None => runtime.wait(RESPONSE_TIMEOUT, connect(&self.config, NoTls, has_warning.clone()))?,
+            None => runtime.wait(RESPONSE_TIMEOUT, connect(&config, NoTls, has_warning.clone()))?,
         };
         Ok(Link { client, prepared: HashMap::new(), has_warning, runtime })
     }
 
     /// A session, not connected yet.
     pub(crate) fn session(&self) -> Session {
-        let database = Self {
-            config: self.config.clone(),
-            tls: self.tls.clone(),
-            reload_tls: self.reload_tls.clone(),
-            durability: self.durability,
-        };
-        Session { database, pins_commit_mode: true, link: None }
+        Session { database: self.clone(), pins_commit_mode: true, link: None }
     }
 }
 

@@ -91,6 +91,8 @@ pub fn settings(config: &Config, section: &config::Store) -> anyhow::Result<Sett
     let tls = database_tls(section)?;
     let files = section.clone();
     let reload_tls = move || database_tls(&files).ok().flatten();
+    let url_file = section.url_file.clone();
+    let reload_url = move || read_secret(&url_file, "url_file").map_err(|error| format!("{error:#}"));
     let durability = Durability {
         commit: section.synchronous_commit,
         standby: section.synchronous_standby,
@@ -100,7 +102,8 @@ pub fn settings(config: &Config, section: &config::Store) -> anyhow::Result<Sett
     Ok(Settings {
         database: database
             .with_context(|| format!("[store]: {}", section.url_file.display()))?
-            .with_tls_reload(reload_tls),
+            .with_tls_reload(reload_tls)
+            .with_login_reload(reload_url),
         node: format!("{}/{}", config.cluster, config.name),
         address: section.advertise.clone(),
         dir: config.data_dir.clone(),
