@@ -47,3 +47,22 @@ async fn new_owner_continues_an_unmarked_segment_and_a_half_finished_drop() {
     cluster.wait_serving(2).await;
     verify_audit_logs(&cluster).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn known_damage_is_reported_without_the_former_owners_files() {
+    const FAULT: &str = "entries 256 to 511 are damaged";
+    let mut cluster = prepare(Some("1s"), None);
+    super::start(&mut cluster).await;
+    cluster.fill_log(0, 2 * SEGMENT).await;
+    cluster.wait_for_archive(0, |status| status.dropped_entries == 2 * SEGMENT).await;
+    std::fs::remove_file(super::faults::data_file(&cluster, 1)).unwrap();
+    cluster.wait_for_archive(0, |status| status.faults.concat().contains(FAULT)).await;
+
+    cluster.stop(0);
+    std::fs::remove_file(cluster.file("node-1/data/archive-check")).unwrap();
+    // With the real timings, a check that began again would need days to reach the second segment.
+    cluster.has_test_timings = false;
+    cluster.launch(0, &[]);
+    cluster.wait_serving(0).await;
+    cluster.wait_for_archive(0, |status| status.faults.concat().contains(FAULT)).await;
+}

@@ -3,6 +3,7 @@
 pub mod health;
 mod obsolete;
 pub mod peers;
+pub mod recovery_key;
 mod scan;
 pub mod state;
 pub mod status;
@@ -25,7 +26,7 @@ use tally_domain::key::{KeyRecord, KeyState};
 use tally_domain::{Reason, Refusal};
 use tally_mpc::{BareShare, on_wiped_stack};
 use tally_ports::store::WriteBatch;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, OnceCell};
 use tokio::time::Instant;
 
 /// Timeout for the backup directory. A file normally takes milliseconds, but a network file system can hang
@@ -37,6 +38,7 @@ pub struct BackupContext {
     core: Arc<Core>,
     backups: Backups,
     coverage_changes: AtomicU64,
+    former_keys_learned: OnceCell<()>,
     /// Wakes [`maintain`].
     wake: Notify,
 }
@@ -45,7 +47,13 @@ extends!(BackupContext, core: Core);
 
 impl BackupContext {
     pub fn new(core: &Arc<Core>, backups: Backups) -> Arc<Self> {
-        Arc::new(Self { core: core.clone(), backups, coverage_changes: AtomicU64::default(), wake: Notify::new() })
+        Arc::new(Self {
+            core: core.clone(),
+            backups,
+            coverage_changes: AtomicU64::default(),
+            former_keys_learned: OnceCell::new(),
+            wake: Notify::new(),
+        })
     }
 
     /// The backup directory, the recovery key and the backup status.
@@ -68,7 +76,11 @@ impl BackupContext {
 /// # Errors
 /// `BACKUP_FAILED`; the node's own log has the cause.
 pub async fn store(ctx: &Arc<BackupContext>, draft: Draft) -> Result<StoredBackup, Refusal> {
-    with_backup_dir(ctx, |ctx, target| write(ctx, target, draft)).await.map_err(|error| {
+    let stored = async {
+        recovery_key::check_not_former(ctx).await?;
+        with_backup_dir(ctx, |ctx, target| write(ctx, target, draft)).await
+    };
+    stored.await.map_err(|error| {
         tracing::error!(error = format!("{error:#}"), "cannot write a backup");
         Refusal::new(Reason::BackupFailed).with("node", ctx.name().as_str())
     })

@@ -19,7 +19,7 @@ mod writer;
 pub use status::{DomainFacts, KeyFacts};
 pub use writer::maintain;
 
-use crate::features::backup::BackupContext;
+use crate::features::backup::{BackupContext, recovery_key};
 use crate::state::disk::commit;
 use crate::state::{Core, extends, old_state};
 use state::HsmBackups;
@@ -97,8 +97,8 @@ pub async fn wait_until_verified(ctx: &HsmBackupContext, kek: &KeyName, version:
 pub fn check_backup_dir(ctx: &HsmBackupContext) -> Result<(), Refusal> {
     ctx.check_not_follower()?;
     old_state::check_serves(ctx)?;
-    let inventory = ctx.backup.backups().inventory();
-    if inventory.fault.is_some() || inventory.is_key_replaced { Err(backup_failed_error(ctx)) } else { Ok(()) }
+    let is_unusable = ctx.backup.backups().inventory().fault.is_some();
+    if is_unusable || recovery_key::is_replaced(&ctx.backup) { Err(backup_failed_error(ctx)) } else { Ok(()) }
 }
 
 fn backup_failed_error(ctx: &HsmBackupContext) -> Refusal {

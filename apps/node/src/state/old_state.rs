@@ -9,7 +9,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tally_domain::{ActionKind, ExactReason, Intent, NodeName, Refusal, UnixMillis};
 use tally_ports::store::Store;
 
-/// What the node must remember about restores. The time of a restore only identifies it, so no clock has to be right.
+/// What the node must remember about restores, and across takeovers. The time of a restore only identifies it, so no
+/// clock has to be right.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct RestoreNotes {
     /// The generation of a backup that is newer than the store, until it is restored or its loss is accepted.
@@ -38,6 +39,12 @@ pub struct RestoreNotes {
     /// The entries of accepted losses that are not in the audit log yet, because the active edition has no such entry.
     #[prost(bytes = "vec", repeated, tag = "9")]
     pub unlogged_losses: Vec<Vec<u8>>,
+    /// The IDs of the recovery keys that this store used before `recovery_key`.
+    #[prost(bytes = "vec", repeated, tag = "10")]
+    pub former_recovery_keys: Vec<Vec<u8>>,
+    /// The first entry of the archived segment that is known to be damaged.
+    #[prost(uint64, optional, tag = "11")]
+    pub damaged_segment: Option<u64>,
 }
 
 /// The destruction of a KEK version that was pending in a restored state, and may have been cancelled later.

@@ -3,12 +3,11 @@
 
 use super::ArchiveContext;
 use crate::blocking;
+use crate::features::backup::recovery_key::keys_in;
 use crate::features::backup::with_backup_dir;
 use anyhow::Context as _;
 use std::io::ErrorKind;
-use std::path::Path;
 use std::sync::Arc;
-use tally_backup_format::RecoveryKey;
 use tally_domain::Digest;
 
 /// The file in the data directory that holds the ID of the node's last recovery key that was a recipient.
@@ -58,17 +57,4 @@ async fn former_recipient(ctx: &Arc<ArchiveContext>, present: Digest) -> anyhow:
         }
     }
     Ok(None)
-}
-
-/// The recovery keys that the node has copied into its backup directory.
-fn keys_in(dir: &Path) -> anyhow::Result<Vec<RecoveryKey>> {
-    let mut keys = Vec::new();
-    for entry in std::fs::read_dir(dir)? {
-        let path = entry?.path();
-        if path.extension().is_some_and(|extension| extension == "pem") {
-            let key = tally_backup_dir::read_key(&path).ok();
-            keys.extend(key.filter(|key| path.ends_with(RecoveryKey::file_name(key.id()))));
-        }
-    }
-    Ok(keys)
 }

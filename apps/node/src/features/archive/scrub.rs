@@ -1,13 +1,14 @@
 //! Slowly reads all archived segments back, so that damage is found while a backup of the archive may still exist.
 //!
-//! The check stays at a damaged segment until it is repaired. Its position is in a file, so that a restart neither
-//! hides damage nor begins the pass again.
+//! The check stays at a damaged segment until it is repaired. Its position is in a file, so that a restart does not
+//! begin the pass again. A damaged segment is also noted in the store, so that a takeover does not hide it.
 
 use super::copy::{Condition, read_back};
 use super::status::Damage;
 use super::{ArchiveContext, Progress};
 use crate::blocking;
 use crate::state::archive::is_damage;
+use crate::state::disk::restore_notes;
 use crate::timings::timings;
 use std::sync::Arc;
 use std::time::Instant;
@@ -25,7 +26,8 @@ pub(super) struct Scrub {
 impl Scrub {
     pub(super) fn load(ctx: &ArchiveContext) -> Self {
         let text = blocking::run(|| std::fs::read_to_string(ctx.config.data_dir.join(FILE))).unwrap_or_default();
-        Self { entry: text.trim().parse().unwrap_or(0), checked_at: None }
+        let damaged = ctx.old_state.notes().damaged_segment;
+        Self { entry: damaged.or_else(|| text.trim().parse().ok()).unwrap_or(0), checked_at: None }
     }
 
     /// Moves to the first segment that the store has in full. In a new archive, the check then rewrites all of them.
@@ -41,8 +43,9 @@ impl Scrub {
     pub(super) async fn step(&mut self, ctx: &Arc<ArchiveContext>) -> anyhow::Result<Progress> {
         let settings = ctx.settings()?;
         let was_damaged = ctx.status.lock().damage.is_some();
+        let is_at_damage = was_damaged || ctx.old_state.notes().damaged_segment == Some(self.entry);
         let suspect = ctx.archive.take_suspect();
-        if let Some(entry) = suspect.filter(|entry| !was_damaged && settings.end_of_loss(*entry).is_none()) {
+        if let Some(entry) = suspect.filter(|entry| !is_at_damage && settings.end_of_loss(*entry).is_none()) {
             self.entry = entry;
             self.checked_at = None;
         }
@@ -55,6 +58,7 @@ impl Scrub {
         let Some(segment) = segment_from(ctx, self.entry)?.or(segment_from(ctx, 0)?) else { return Ok(Progress::Idle) };
         match read_back(ctx, &segment).await {
             Ok(condition) => {
+                note_damage(ctx, None).await;
                 ctx.status.lock().damage = None;
                 self.move_to(ctx, segment.entries.end);
                 // Damage often affects the following segments too.
@@ -64,6 +68,7 @@ impl Scrub {
                 if !was_damaged {
                     tracing::error!(entries = ?segment.entries, %error, "a segment of the archive is damaged");
                 }
+                note_damage(ctx, Some(segment.entries.start)).await;
                 self.move_to(ctx, segment.entries.start);
                 self.checked_at = Some(Instant::now());
                 ctx.status.lock().damage = Some(Damage { entries: segment.entries, detail: error.to_string() });
@@ -82,6 +87,13 @@ impl Scrub {
         if let Err(error) = blocking::run(save) {
             tracing::warn!(%error, "cannot store the position of the archive's check");
         }
+    }
+}
+
+async fn note_damage(ctx: &ArchiveContext, first_entry: Option<u64>) {
+    // A full data disk must not hide the check's result. The next check tries again.
+    if let Err(refusal) = restore_notes::update(ctx, |notes| notes.damaged_segment = first_entry).await {
+        tracing::warn!(%refusal, "cannot store the result of the archive's check");
     }
 }
 

@@ -1,6 +1,6 @@
 //! Reports backup status to clients and metrics collectors.
 
-use super::{obsolete, peers};
+use super::{obsolete, peers, recovery_key};
 use crate::clock::now;
 use crate::features::backup::BackupContext;
 use crate::features::backup::state::{BackupCoverage, BackupItem, BackupItemState, ObsoleteBackup};
@@ -35,6 +35,10 @@ pub fn report(ctx: &BackupContext, is_visible: impl Fn(&str) -> bool) -> v1::Get
     let mut items = items(ctx);
     let mut old = obsolete::shares(ctx);
     old.extend(ctx.backups.inventory().reported.values().flat_map(|(_, obsolete)| obsolete).cloned());
+    if recovery_key::is_replaced(ctx) {
+        // The files under the right key would look obsolete, and must not be pruned.
+        old.clear();
+    }
     items.retain(|(_, item)| is_visible(&item.name));
     items.sort_by(|(_, a), (_, b)| a.state.cmp(&b.state));
     let mut old: Vec<_> = old.into_iter().filter_map(|old| obsolete_to_proto(ctx, old, &is_visible)).collect();

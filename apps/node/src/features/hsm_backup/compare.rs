@@ -2,9 +2,8 @@
 //! file uses it, so a higher one shows that the store is an older copy.
 
 use super::HsmBackupContext;
-use crate::clock::now;
-use crate::features::backup;
 use crate::features::backup::state::StoredBackup;
+use crate::features::backup::{self, recovery_key};
 use crate::state::disk::restore_notes;
 use crate::state::old_state::{self, StoreAge};
 use crate::state::restore_fence;
@@ -93,7 +92,10 @@ pub async fn at_startup(ctx: &Arc<HsmBackupContext>) {
         let read = |file: String| target.backup_dir.read(&file).map(|backup| StoredBackup::from_backup(file, &backup));
         Ok(names.map(|file| read(file).map_err(|error| error.to_string())).collect())
     });
-    let compare = async { compare(ctx, tokio::time::timeout(STARTUP_WAIT_MAX, read).await??).await };
+    let compare = async {
+        compare(ctx, tokio::time::timeout(STARTUP_WAIT_MAX, read).await??).await?;
+        recovery_key::learn_former_keys(&ctx.backup).await
+    };
     if let Err(error) = compare.await {
         tracing::warn!(error = format!("{error:#}"), "cannot compare the store with its backup yet");
     }
@@ -160,8 +162,7 @@ pub(super) async fn record_current(ctx: &HsmBackupContext, files: &[StoredBackup
     let update = restore_notes::update(ctx, |notes| {
         notes.compared_after = restored_at.map(|at| at.0);
         if let Some(key) = ctx.backup.backups().key_id().filter(|key| notes.recovery_key != key.0) {
-            notes.recovery_key = key.0.to_vec();
-            notes.recovery_key_since_ms = files.iter().map(|stored| stored.created_at).fold(now(), Ord::max).0;
+            recovery_key::adopt(notes, key, files);
         }
     });
     Ok(update.await?)

@@ -2,6 +2,7 @@
 
 use super::HsmBackupContext;
 use super::compare::NEWER_REMEDY;
+use crate::features::backup::recovery_key;
 use crate::features::backup::state::BackupItemState;
 use crate::state::old_state::{self, StoreAge};
 use tally_domain::health::{Finding, FindingKind};
@@ -11,7 +12,7 @@ use tally_domain::health::{Finding, FindingKind};
 pub fn outdated(ctx: &HsmBackupContext) -> Option<Finding> {
     let name = ctx.name();
     let refuses = format!("{name} refuses calls for its KEKs, token domains and HSM keys");
-    let is_key_replaced = ctx.backup.backups().inventory().is_key_replaced;
+    let is_key_replaced = recovery_key::is_replaced(&ctx.backup);
     let (message, remedy) = match old_state::store_age(ctx) {
         StoreAge::Outdated => (format!("{refuses}, because its backup is newer than its store"), NEWER_REMEDY),
         StoreAge::Suspect => (

@@ -8,8 +8,8 @@
 use super::compare::{self, NEWER_REMEDY};
 use super::{KeyFacts, record, status};
 use crate::clock::now;
-use crate::features::backup;
 use crate::features::backup::state::StoredBackup;
+use crate::features::backup::{self, recovery_key};
 use crate::features::hsm_backup::HsmBackupContext;
 use crate::features::hsm_backup::state::Waiter;
 use crate::randomness::fresh_rng;
@@ -172,6 +172,9 @@ impl BackupWriter {
             compare::with_inventory(&self.ctx).await?;
         }
         let files = backups.files();
+        recovery_key::learn_former_keys(&self.ctx.backup).await?;
+        recovery_key::apply_consent(&self.ctx.backup, &files).await?;
+        recovery_key::check_not_former(&self.ctx.backup).await?;
         let key_check = compare::check_recovery_key_is_latest(&self.ctx, &files);
         backups.inventory().is_key_replaced = key_check.is_err();
         key_check?;
