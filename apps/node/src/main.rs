@@ -125,6 +125,12 @@ struct Args {
     /// The PostgreSQL database is configured under `[store]`. All replicas must be stopped.
     #[arg(long, value_name = "ENGINE", group = "has_dry_run", conflicts_with_all = ["init", "check_config", "accept_restore", "lift_ban", "consent", "restore", "restore_request"])]
     store_to: Option<Destination>,
+    /// With --store-to postgres, fill an empty database from this replica's copy, because the node's database is lost.
+    ///
+    /// First check `url_file`: a second database gives the node two owners. Use the replica with the highest journal
+    /// entry, which the command prints without this option. Requests and cards after that entry are lost.
+    #[arg(long, requires = "store_to")]
+    database_lost: bool,
     /// With --store-to, check that the store can be moved, without moving it. With --accept-loss, only list the loss.
     #[arg(long, requires = "has_dry_run")]
     dry_run: bool,
@@ -234,11 +240,15 @@ fn start(args: &Args) -> anyhow::Result<()> {
     let config = Config::load(file)?;
     if args.new_archive {
         tally_node::allow_new_archive(&config)?;
+        print_line(
+            "a new archive lacks the entries that the node has dropped; if the old one exists, mount or copy it",
+        )?;
         return print_line("the node starts a new archive if its location has none; watch `tally archive status`");
     }
     if args.new_store {
         tally_node::allow_new_store(&config)?;
         print_line(&format!("the next start creates an empty store in {}", config.data_dir.display()))?;
+        print_line("it will have no shares, cards or audit log; if the node's data still exists, put it there first")?;
         let accept = NextStep::new(Actor::OtherOperators, "if it has run before, accept it (docs/runbooks/restore.md)")
             .command(format!("tallyd --config node.toml --accept-restore {}", config.name));
         return print_steps(&[start_step(&config), accept]);
@@ -367,7 +377,7 @@ fn print_steps(steps: &[NextStep]) -> anyhow::Result<()> {
 /// Runs the modes that hold secrets in memory: moving the store, restoring, or the node itself.
 async fn run_with_secrets(args: &Args, config: Config) -> anyhow::Result<()> {
     if let Some(to) = args.store_to {
-        let report = tally_node::move_store(&config, to, args.dry_run).await?;
+        let report = tally_node::move_store(&config, to, args.dry_run, args.database_lost).await?;
         return print_line(&if args.json { report.to_json().to_string() } else { report.text() });
     }
     if args.accept_loss {
@@ -442,7 +452,7 @@ fn run_offline_command(args: &Args, config: &Config) -> anyhow::Result<()> {
     }
     if let Some(peer) = &args.accept_restore {
         tally_node::accept_restore(config, peer)?;
-        print_line(&format!("{peer} is accepted as it is now"))?;
+        print_line(&format!("{peer} is accepted as it is now; what it has forgotten does not come back"))?;
         let others = NextStep::new(Actor::OtherOperators, format!("accept {peer} in the same way, one at a time"));
         return print_steps(&[start_step(config), others]);
     }

@@ -9,7 +9,7 @@ use crate::custody::Custody;
 use crate::hsm_backups::HsmBackups;
 use crate::output::{CommandOutput, check_new, error_json, error_text, progress};
 use crate::{canary, check, now};
-use anyhow::{Context as _, anyhow};
+use anyhow::{Context as _, anyhow, ensure};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -17,7 +17,7 @@ use tally_backup_dir::BackupDir;
 use tally_backup_format::drill::{Outcome, RECEIPT_FILE, Receipt};
 use tally_backup_format::{BackupKind, Decryptor, Label, RecoveryError, RecoveryKey, share};
 use tally_domain::next_step::{Actor, NextStep};
-use tally_domain::{Digest, KeyName, Scheme, UnixMillis};
+use tally_domain::{Digest, Epoch, KeyName, Scheme, UnixMillis};
 
 /// `tally-recover drill`
 #[derive(Debug, clap::Args)]
@@ -197,24 +197,22 @@ fn check_files(
             report.add(&format!("key {}", record.name), None, Err(missing));
         }
     }
-    let known_keys: BTreeSet<_> = certified_records
-        .values()
-        .chain(retired_records.values())
-        .map(|record| &record.name)
-        .chain(abandoned)
-        .collect();
-    for name in check::latest_records(backup_dir, BackupKind::Share)?
-        .values()
-        .map(|record| &record.name)
-        .filter(|name| !known_keys.contains(name))
-    {
-        let missing = anyhow!(
-            "the key's quorum certificate is required for a restore but is not here; if the key never became \
-             active, add --abandoned {name}"
-        );
-        report.add(&format!("key {name}"), None, Err(missing));
+    let known_keys: BTreeSet<_> =
+        certified_records.values().chain(retired_records.values()).map(|record| &record.name).collect();
+    let shares = check::latest_records(backup_dir, BackupKind::Share)?;
+    for record in shares.values().filter(|record| !known_keys.contains(&record.name)) {
+        report.add(&format!("key {}", record.name), None, check_abandoned(&record.name, record.epoch, abandoned));
     }
     Ok(())
+}
+
+/// Accepts a share without a quorum certificate only if its key is declared abandoned, and may never have been active.
+fn check_abandoned(name: &KeyName, epoch: Epoch, abandoned: &[KeyName]) -> anyhow::Result<String> {
+    let missing = "the key's quorum certificate is required for a restore but is not here; use a complete copy of the \
+         backup directory, or copy the certificate from another node's";
+    ensure!(epoch == Epoch(1), "{missing}. The key has had new shares, so it was active and is not abandoned");
+    ensure!(abandoned.contains(name), "{missing}. Only if the key never became active, add --abandoned {name}");
+    Ok("declared abandoned: it cannot be restored from this directory".into())
 }
 
 /// Checks each HSM key backup. A key that never had a backup is not a fault of the backup directory; `tally recovery
@@ -246,4 +244,17 @@ fn merge_json(mut object: Value, more: Value) -> Value {
         members.extend(more);
     }
     object
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refreshed_key_cannot_be_declared_abandoned() {
+        let declared = [KeyName::parse("hot").unwrap()];
+        assert!(check_abandoned(&declared[0], Epoch(1), &declared).is_ok());
+        assert!(check_abandoned(&declared[0], Epoch(1), &[]).is_err());
+        assert!(check_abandoned(&declared[0], Epoch(2), &declared).is_err());
+    }
 }

@@ -34,9 +34,28 @@ pub enum ReplicaError {
     Pooler,
     #[error("PostgreSQL could lose data that this node has signed: {0}")]
     NotDurable(DurabilityRisk),
-    #[error("the database has no store; at one replica run: tallyd --config node.toml --store-to postgres")]
+    #[error(
+        "the database has no store. Check that `url_file` under [store] names the same database as on the other \
+         replicas, and that any restore of it has finished. Only if the store was never moved there, run `tallyd \
+         --store-to postgres` where the store is. For a lost database, see docs/operate/replicas.md"
+    )]
     NoJournal,
-    #[error("the move of the store to this database was interrupted; run `tallyd --store-to postgres` again on {by}")]
+    #[error(
+        "the store was not moved: `data_dir` has a replica's copy, which ends at journal entry {seq}. Check that \
+         `url_file` under [store] names the node's database: a second one would give the node two owners. If the \
+         database is lost for good, stop all replicas, run this command on each, and add --database-lost on the one \
+         with the highest entry, normally the last owner. Requests and cards after that entry are lost"
+    )]
+    ReplicaCopy { seq: u64 },
+    #[error(
+        "the store was not moved: --database-lost needs a replica's copy, and `data_dir` has none. Check `data_dir`, \
+         or run the command on the last owner"
+    )]
+    NoReplicaCopy,
+    #[error(
+        "{by} has not finished moving the store to this database. Wait for it; if the move was interrupted, run \
+         `tallyd --store-to postgres` again there"
+    )]
     Moving { by: String },
     #[error(
         "the store was moved out of this database, so this replica's copy is outdated; the current store is the one \
@@ -48,7 +67,7 @@ pub enum ReplicaError {
          move was interrupted, first run `tallyd --store-to sqlite` again"
     )]
     MovedHere,
-    #[error("the database already contains this node's store; start the node, or specify another database")]
+    #[error("the database already contains this node's store; start the node")]
     MovedIn,
     #[error("the database belongs to {node}; each node needs one of its own")]
     OtherNode { node: String },
@@ -59,8 +78,9 @@ pub enum ReplicaError {
     #[error("the journal was recreated with another key; start this replica again")]
     OtherKey,
     #[error(
-        "`data_dir` contains a standalone store. Move it with `tallyd --store-to postgres`; if the node's store is \
-         already in the database, give this replica an empty `data_dir`"
+        "`data_dir` contains a standalone store, but the database has this node's store too. Check `data_dir`, and \
+         `url_file` under [store]. If the database's store is the current one, keep this directory, and give this \
+         replica an empty `data_dir`"
     )]
     StandaloneStore,
     #[error("`data_dir` contains a standalone store that is not in PostgreSQL; remove [store] from the configuration")]

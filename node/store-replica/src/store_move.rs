@@ -39,21 +39,63 @@ pub fn check_move_in(settings: &Settings) -> Result<(), ReplicaError> {
     }
 }
 
-/// Starts a journal from the replica's file. The file may be a standalone store, or a copy whose database was lost.
-/// `check` receives the store as rebuilt from the database.
+/// Starts a journal from a new or standalone store. `check` receives the store as rebuilt from the database.
 ///
 /// # Errors
-/// As [`check_move_in`]; [`ReplicaError::TableMismatch`]; those of `check`.
+/// As [`check_move_in`]; [`ReplicaError::ReplicaCopy`], `TableMismatch`; those of `check`.
 pub fn move_in<T, E: From<ReplicaError>>(
     replica: &Replica,
     check: impl FnOnce(&SqliteStore) -> Result<T, E>,
 ) -> Result<MoveProof<T>, E> {
-    let Replica { settings, store, .. } = replica;
-    check_move_in(settings)?;
+    // Even an owner's copy does not show whether another replica has taken over since, and still serves.
+    if let ReplicationStatus::Replica(position) = check_source(replica)?
+        && !is_interrupted_move(&replica.settings, position)?
+    {
+        return Err(ReplicaError::ReplicaCopy { seq: position.seq }.into());
+    }
+    start_journal(replica, check)
+}
+
+/// As [`move_in`], for a replica's copy whose database the operator has declared lost.
+///
+/// # Errors
+/// As [`check_move_in`]; [`ReplicaError::NoReplicaCopy`], `TableMismatch`; those of `check`.
+pub fn replace_lost_database<T, E: From<ReplicaError>>(
+    replica: &Replica,
+    check: impl FnOnce(&SqliteStore) -> Result<T, E>,
+) -> Result<MoveProof<T>, E> {
+    let ReplicationStatus::Replica(position) = check_source(replica)? else {
+        return Err(ReplicaError::NoReplicaCopy.into());
+    };
+    tracing::warn!(entry = position.seq, "requests and cards after this copy's last journal entry are lost");
+    start_journal(replica, check)
+}
+
+/// Makes the checks that no option overrides, and returns what the replica's file is.
+fn check_source(replica: &Replica) -> Result<ReplicationStatus, ReplicaError> {
+    check_move_in(&replica.settings)?;
     check_not_outdated(replica)?;
     if replica.copy_differs()? {
-        return Err(ReplicaError::CopyDiffers.into());
+        return Err(ReplicaError::CopyDiffers);
     }
+    Ok(replica.store.replication_status()?)
+}
+
+/// Whether a move by this replica left its file at `position`. A move adds one entry to the file, and only then records
+/// it in the database.
+fn is_interrupted_move(settings: &Settings, position: Position) -> Result<bool, ReplicaError> {
+    match lease::read(&mut settings.database.session()) {
+        Ok(lease) => Ok(lease.holder == settings.address && position.seq <= lease.head.seq + 1),
+        Err(ReplicaError::NoJournal) => Ok(position.seq == 0),
+        Err(error) => Err(error),
+    }
+}
+
+fn start_journal<T, E: From<ReplicaError>>(
+    replica: &Replica,
+    check: impl FnOnce(&SqliteStore) -> Result<T, E>,
+) -> Result<MoveProof<T>, E> {
+    let Replica { settings, store, .. } = replica;
     let mut session = settings.database.session();
     let term = Term(fresh_id()?);
     session.script(tables::DEFINITION)?;

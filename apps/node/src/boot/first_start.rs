@@ -4,7 +4,7 @@
 //! therefore created only while a marker file exists. Enrolment writes the marker, and so does
 //! `tallyd --new-store`. It is removed when the store is durable, so a first start can be repeated after a crash.
 
-use super::startup_bundle;
+use super::{startup_bundle, store};
 use crate::config::Config;
 use anyhow::{Context as _, ensure};
 use std::fs::{DirBuilder, File};
@@ -13,6 +13,8 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::next_step::tallyd_command;
+use tally_store::SqliteStore;
+use tally_store::replica::ReplicationStatus;
 
 const MARKER: &str = "first-start";
 
@@ -48,11 +50,22 @@ fn has_store(config: &Config) -> anyhow::Result<bool> {
 
 /// Fails unless the data directory contains a store, or a store may be created in it. Writes nothing.
 pub fn check(config: &Config) -> anyhow::Result<()> {
+    if has_store(config)? { Ok(()) } else { check_marker(config) }
+}
+
+/// As [`check`], for a replica's open file. A start that finds no store in the database leaves an empty one.
+pub fn check_opened(config: &Config, store: &SqliteStore) -> anyhow::Result<()> {
+    if store.replication_status()? == ReplicationStatus::Empty { check_marker(config) } else { Ok(()) }
+}
+
+fn check_marker(config: &Config) -> anyhow::Result<()> {
+    let replicas =
+        config.store.as_ref().map_or("", |_| "Check `url_file`, and whether another replica has the store. ");
     ensure!(
-        has_store(config)? || !markers(config).is_empty(),
+        !markers(config).is_empty(),
         "`data_dir` {} contains no store (tally.db), and {} does not start with an empty one: if it has run before, \
-         its peers would fence it. Mount its data disk, or correct `data_dir`. If the node has never run, or its data \
-         is lost for good (docs/runbooks/restore.md), first run: {}",
+         its peers would fence it. Mount its data disk, or correct `data_dir`. {replicas}If the node has never run, \
+         or its data is lost for good (docs/runbooks/restore.md), first run: {}",
         config.data_dir.display(),
         config.name,
         tallyd_command(&config.file, "--new-store")
@@ -66,7 +79,9 @@ pub fn check(config: &Config) -> anyhow::Result<()> {
 /// When the data directory contains a store, or cannot be written.
 pub fn allow_new_store(config: &Config) -> anyhow::Result<()> {
     let dir = &config.data_dir;
-    ensure!(!has_store(config)?, "{} already contains a store, which is never replaced; start the node", dir.display());
+    let is_empty = !has_store(config)?
+        || (config.store.is_some() && store::open_file(config)?.replication_status()? == ReplicationStatus::Empty);
+    ensure!(is_empty, "{} already contains a store, which is never replaced; start the node", dir.display());
     create_data_dir(config)?;
     write_marker(&dir.join(MARKER))
 }

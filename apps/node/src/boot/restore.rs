@@ -123,9 +123,9 @@ pub async fn restore(
     restore_hsm_keys(&context, allow_older, &mut report).await;
     let node = context.node;
     for name in loss::unaccepted_keys(&node.hsm_backup)? {
-        report
-            .succeeded
-            .push(format!("key {name}: MISSING; restore a backup that has it, or run `tallyd --accept-loss`"));
+        report.succeeded.push(format!(
+            "key {name}: MISSING; restore a backup that has it. If none does, run `tallyd --accept-loss`"
+        ));
     }
     checkpoint::note(&node.log).await.context("cannot sign an audit log checkpoint")?;
     if report.failed.is_empty() {

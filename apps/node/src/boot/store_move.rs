@@ -2,7 +2,7 @@
 //! was lost.
 
 use super::store::{self, run_blocking};
-use super::{hsm, log_check, startup_bundle};
+use super::{first_start, hsm, log_check, startup_bundle};
 use crate::config::Config;
 use anyhow::{Context as _, ensure};
 use serde_json::json;
@@ -29,11 +29,17 @@ pub struct MoveReport {
     proof: Option<MoveProof<(u64, Digest)>>,
 }
 
-/// Moves the store; with `dry_run` only checks that it could.
+/// Moves the store; with `dry_run` only checks that it could. `is_database_lost` lets a replica's copy move in.
 ///
 /// # Errors
 /// An error message for the operator.
-pub async fn move_store(config: &Config, to: Destination, dry_run: bool) -> anyhow::Result<MoveReport> {
+pub async fn move_store(
+    config: &Config,
+    to: Destination,
+    dry_run: bool,
+    is_database_lost: bool,
+) -> anyhow::Result<MoveReport> {
+    ensure!(!is_database_lost || to == Destination::Postgres, "--database-lost needs `--store-to postgres`");
     let section = config.store.as_ref().context(
         "the configuration has no [store] section: add one that names the database (docs/operate/replicas.md)",
     )?;
@@ -46,14 +52,22 @@ pub async fn move_store(config: &Config, to: Destination, dry_run: bool) -> anyh
         Destination::Postgres => {
             let settings =
                 run_blocking(move || tally_store_replica::check_move_in(&settings).map(|()| settings)).await??;
-            super::first_start::check(config)?;
+            first_start::check(config)?;
             if dry_run {
                 return Ok(MoveReport { to, dry_run, proof: None });
             }
             let store = store::open_file(config)?;
+            first_start::check_opened(config, &store)?;
             let key = store::new_journal_key(&settings, &*hsm).await?;
             tracing::info!("copying the store to the database and reading it back");
-            Some(run_blocking(move || tally_store_replica::move_in(&Replica { settings, store, key }, check)).await??)
+            let replica = Replica { settings, store, key };
+            let upload = move || match is_database_lost {
+                true => tally_store_replica::replace_lost_database(&replica, check),
+                false => tally_store_replica::move_in(&replica, check),
+            };
+            let proof = run_blocking(upload).await??;
+            first_start::finish(config)?;
+            Some(proof)
         }
         Destination::Sqlite => {
             ensure!(
@@ -84,13 +98,16 @@ impl MoveReport {
             );
         }
         text + match (self.to, self.dry_run) {
-            (_, true) => "The store can move. Nothing has moved: this was a dry run.",
+            (Destination::Postgres, true) => {
+                "The database can accept a store; `data_dir` was not read. Nothing has moved: this was a dry run."
+            }
+            (Destination::Sqlite, true) => "The store can move. Nothing has moved: this was a dry run.",
             (Destination::Postgres, false) => {
                 "The store is in PostgreSQL. Start this replica, and others with an empty `data_dir`."
             }
             (Destination::Sqlite, false) => {
-                "The store is in `data_dir` alone. Remove [store] from the configuration, start the node, and delete \
-                 the `data_dir` of each other replica."
+                "The store is in `data_dir` alone. Remove [store] from the configuration, and start the node. When it \
+                 serves, delete the `data_dir` of each other replica."
             }
         }
     }

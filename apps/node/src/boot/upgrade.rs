@@ -1,10 +1,12 @@
 //! The store across releases: compaction after an upgrade, and `tallyd --downgrade-store`.
 
-use super::{startup_bundle, store};
+use super::{peer_record, startup_bundle, store};
 use crate::blocking;
 use crate::clock::now;
 use crate::config::Config;
+use crate::state::old_state::RestoreNotes;
 use anyhow::{Context as _, ensure};
+use prost::Message as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tally_domain::{Digest, Edition};
@@ -64,13 +66,45 @@ pub fn downgrade_store(config: &Config) -> anyhow::Result<String> {
         edition <= Edition::RELEASED,
         "the store was not downgraded: the active bundle has edition {edition}, which {PREVIOUS_RELEASE} cannot read"
     );
-    let warnings = successor_warnings(&store, active.digest())?;
+    let mut warnings = successor_warnings(&store, active.digest())?;
+    warnings.extend(restore_warnings(config, &store)?);
     store.downgrade().context("the store was not downgraded, and this version can still use it")?;
     Ok(format!(
         "{}{PREVIOUS_RELEASE} can now open the store. Install it before you start the node, because this version may \
          migrate the store again",
         warnings.concat()
     ))
+}
+
+/// One line for each unfinished part of a restore. The previous release keeps the holds, so they are no reason to
+/// refuse, but its own downgrade does not check them.
+fn restore_warnings(config: &Config, store: &dyn Store) -> anyhow::Result<Vec<String>> {
+    let stored = peer_record(store, &config.name)?.restore_notes;
+    let notes = RestoreNotes::decode(stored.as_slice()).context("the store's notes about restores are damaged")?;
+
+    let mut warnings = Vec::new();
+    if !notes.held.is_empty() {
+        warnings.push(
+            "warning: this node holds the destruction of a KEK version, which 0.3.0 would carry out. Do not roll back \
+             further until you have resolved the hold that `tally node status` shows\n"
+                .to_owned(),
+        );
+    }
+    if notes.newer_backup.is_some() {
+        warnings.push(
+            "warning: the backup is newer than the store, which no rollback repairs, and 0.3.0 would serve outdated \
+             cards. Restore the backup before you roll back further (docs/runbooks/restore.md)\n"
+                .to_owned(),
+        );
+    }
+    if !notes.former_recovery_keys.is_empty() {
+        warnings.push(format!("warning: {PREVIOUS_RELEASE} forgets which recovery keys are retired\n"));
+    }
+    if !notes.unlogged_losses.is_empty() {
+        warnings
+            .push(format!("warning: {PREVIOUS_RELEASE} may drop the pending audit log entry of an accepted loss\n"));
+    }
+    Ok(warnings)
 }
 
 /// One line for each proposed bundle that the previous release cannot read. A refusal would leave no way back for a node
