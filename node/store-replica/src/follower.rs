@@ -8,6 +8,7 @@
 use crate::cipher::fresh_id;
 use crate::comparison::{CopyCheck, CopyState};
 use crate::database::Session;
+use crate::last_owner::{Search, TakeoverWait};
 use crate::lease::{self, Lease, NEW_SERVER_WAIT};
 use crate::snapshot::{self, ScratchDir};
 use crate::status::{self, REPORT_INTERVAL};
@@ -38,6 +39,7 @@ pub struct Follower {
     copy: CopyState,
     /// The rest of the lease at the last poll, unless that poll may have extended it for a new server.
     lease_left: Option<Duration>,
+    search: Search,
 }
 
 /// The outcome of one call of [`Follower::poll`].
@@ -64,6 +66,8 @@ pub enum FollowerState {
     TooOld,
     /// Nobody is the owner, and this replica's copy differs from that of the last owner.
     CopyDiffers,
+    /// The database has changed, and the last owner is not accounted for.
+    Waits(TakeoverWait),
 }
 
 impl FollowerState {
@@ -72,7 +76,7 @@ impl FollowerState {
         match self {
             Self::Behind(holder) => holder.as_ref(),
             Self::CaughtUp(holder) => Some(holder),
-            Self::Vacant | Self::OtherReplicaAhead(_) | Self::TooOld | Self::CopyDiffers => None,
+            Self::Vacant | Self::OtherReplicaAhead(_) | Self::TooOld | Self::CopyDiffers | Self::Waits(_) => None,
         }
     }
 }
@@ -100,6 +104,7 @@ impl Follower {
             copy_check: CopyCheck::default(),
             copy: CopyState::Unchecked,
             lease_left: None,
+            search: Search::default(),
         }
     }
 
@@ -132,8 +137,11 @@ impl Follower {
             self.truncated_at = Instant::now();
         }
         if lease.is_new_server {
-            lease::record_server(session)?;
+            lease::record_server(session, false)?;
+            // After a restore, only later reports count.
+            status::report(session, replica, local_position, Some(self.copy))?;
         }
+        let wait = self.search.advance(session, replica, &lease)?;
         Ok(PollOutcome::Follows(match holder(replica, &lease) {
             holder if !is_caught_up => FollowerState::Behind(holder),
             Some(holder) => FollowerState::CaughtUp(holder),
@@ -141,7 +149,10 @@ impl Follower {
             None if replica.store.schema()? > SCHEMA => FollowerState::TooOld,
             None if self.copy == CopyState::Differs => FollowerState::CopyDiffers,
             None if has_disk_fault(&replica.store) => FollowerState::Vacant,
-            None => return self.take_lease(lease.head, local_position),
+            None => match wait {
+                Some(wait) => FollowerState::Waits(wait),
+                None => return self.take_lease(lease.head, local_position),
+            },
         }))
     }
 
@@ -190,6 +201,7 @@ impl Follower {
                 }
                 PollOutcome::Follows(FollowerState::TooOld) => return Err(ReplicaError::TooOld),
                 PollOutcome::Follows(FollowerState::CopyDiffers) => return Err(ReplicaError::CopyDiffers),
+                PollOutcome::Follows(FollowerState::Waits(wait)) => return Err(wait.into()),
                 PollOutcome::Follows(state) if Instant::now() > until && !is_running_out => {
                     let holder = state.holder().map_or("another replica", |holder| &holder.address);
                     return Err(ReplicaError::LeaseHeld { holder: holder.into() });

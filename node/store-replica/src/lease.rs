@@ -53,6 +53,20 @@ macro_rules! server {
 }
 pub(crate) use server;
 
+/// Whether the row was written into another table, and so comes from a dump. The column `server` has four words: the
+/// two of `server!`, the table's OID, and `owned`, `changed` or `restored@TIME`. 0.4.0 writes only the first two.
+macro_rules! is_restored {
+    () => {
+        "(split_part(server, ' ', 3) NOT IN ('', tableoid::text))"
+    };
+}
+
+macro_rules! is_new_server {
+    () => {
+        concat!("(NOT starts_with(server, ", server!(), ") OR ", is_restored!(), ")")
+    };
+}
+
 /// Whether the store is in this database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum State {
@@ -76,6 +90,8 @@ pub struct Lease {
     pub left: Duration,
     /// The server has changed or restarted since [`record_server`].
     pub is_new_server: bool,
+    /// No owner has reported to this database since it changed.
+    pub awaits_owner: bool,
     pub head: Position,
 }
 
@@ -104,10 +120,10 @@ impl Lease {
 
 pub fn read(session: &mut Session) -> Result<Lease, ReplicaError> {
     let sql = concat!(
-        "SELECT layout, node, sealed_key, state, term, holder, listeners, until <= clock_timestamp(),
-         NOT starts_with(server, ",
-        server!(),
-        "), head, head_term, greatest(extract(epoch FROM until - clock_timestamp()) * 1000, 0)::bigint
+        "SELECT layout, node, sealed_key, state, term, holder, listeners, until <= clock_timestamp(), ",
+        is_new_server!(),
+        ", head, head_term, greatest(extract(epoch FROM until - clock_timestamp()) * 1000, 0)::bigint,
+         split_part(server, ' ', 4) NOT IN ('', 'owned')
          FROM tally_owner WHERE ",
         current_row!()
     );
@@ -130,6 +146,7 @@ pub fn read(session: &mut Session) -> Result<Lease, ReplicaError> {
         is_expired: row.try_get(7)?,
         left: Duration::from_millis(number(&row, 11)?),
         is_new_server: row.try_get(8)?,
+        awaits_owner: row.try_get(12)?,
         head: Position { seq: number(&row, 9)?, term: term(row.try_get(10)?)? },
     })
 }
@@ -144,17 +161,22 @@ pub fn number(row: &Row, column: usize) -> Result<u64, ReplicaError> {
 }
 
 /// Records a new server instance, which may have lost commits. Blocks takeover for [`NEW_SERVER_WAIT`], so that every
-/// live replica can report the position of its copy.
-pub fn record_server(session: &mut Session) -> Result<(), ReplicaError> {
+/// live replica can report the position of its copy. A running owner ends the search for the last owner.
+pub fn record_server(session: &mut Session, is_owner: bool) -> Result<(), ReplicaError> {
     let sql = concat!(
         "UPDATE tally_owner SET server = ",
         server!(),
-        ", until = greatest(until, clock_timestamp() + make_interval(secs => $1)) WHERE NOT starts_with(server, ",
-        server!(),
-        ") AND ",
+        " || ' ' || tableoid || ' ' || CASE WHEN $2 THEN 'owned' WHEN ",
+        is_restored!(),
+        " THEN 'restored@' || extract(epoch FROM (SELECT coalesce(max(seen), now()) FROM tally_replica))
+         WHEN server LIKE '%@%' THEN split_part(server, ' ', 4) ELSE 'changed' END, until = CASE WHEN ",
+        is_new_server!(),
+        " THEN greatest(until, clock_timestamp() + make_interval(secs => $1)) ELSE until END WHERE (",
+        is_new_server!(),
+        " OR $2 AND server NOT LIKE '% owned') AND ",
         current_row!()
     );
-    session.rows(sql, &[&NEW_SERVER_WAIT.as_secs_f64()]).map(drop)
+    session.rows(sql, &[&NEW_SERVER_WAIT.as_secs_f64(), &is_owner]).map(drop)
 }
 
 /// Takes an expired lease, provided that the journal still ends at `head` and no replica is ahead of `local_position`.
@@ -167,10 +189,11 @@ pub fn take(
 ) -> Result<bool, ReplicaError> {
     let sql = concat!(
         "UPDATE tally_owner SET term = $1, holder = $2, listeners = $3,
-         until = clock_timestamp() + make_interval(secs => $7)
-         WHERE state = 'ready' AND until <= clock_timestamp() AND starts_with(server, ",
+         until = clock_timestamp() + make_interval(secs => $7), server = ",
         server!(),
-        ") AND ",
+        " || ' ' || tableoid || ' owned' WHERE state = 'ready' AND until <= clock_timestamp() AND NOT ",
+        is_new_server!(),
+        " AND ",
         current_row!(),
         " AND head = $4 AND head_term = $5 AND NOT EXISTS (SELECT FROM tally_replica WHERE seq > $6) RETURNING one"
     );

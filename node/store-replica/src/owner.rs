@@ -214,7 +214,7 @@ fn renew_and_report(
         state.renewed_at.fetch_max(sent_at, Ordering::Relaxed);
     }
     status::report(session, replica, snapshot::position(&replica.store)?, None)?;
-    lease::record_server(session)?;
+    lease::record_server(session, true)?;
     let status = status::read(session, replica, watch)?;
     *state.status.lock() = status;
     Ok(())

@@ -111,7 +111,7 @@ const RENEWAL_MARGIN_MS: u64 = 60_000;
 /// A connection to a peer that stops sending once either side's certificate has expired. The next call reconnects with
 /// the current certificates.
 pub struct ExpiringStream<S> {
-    inner: S,
+    pub(crate) inner: S,
     peer: Caller,
     /// The expiry of the certificate that this node presented on this connection. `tls` holds the current certificates.
     own_expiry: UnixMillis,

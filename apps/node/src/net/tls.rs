@@ -46,7 +46,12 @@ impl Tls {
     /// # Errors
     /// When a file cannot be read or the private key does not match the certificate.
     pub fn load(paths: &config::Tls) -> anyhow::Result<Self> {
-        Ok(Self { paths: paths.clone(), current: Arc::new(RwLock::new(Arc::new(TlsState::read(paths)?))) })
+        Self::load_for(paths, &[b"h2"])
+    }
+
+    /// As [`Self::load`], for these ALPN protocols in order of preference.
+    pub(crate) fn load_for(paths: &config::Tls, protocols: &[&[u8]]) -> anyhow::Result<Self> {
+        Ok(Self { paths: paths.clone(), current: Arc::new(RwLock::new(Arc::new(TlsState::read(paths, protocols)?))) })
     }
 
     /// Reloads the certificate files for new connections. The new certificate must be acceptable to peers now: it must
@@ -177,7 +182,7 @@ fn server_name(address: &str) -> Result<ServerName<'static>, rustls::pki_types::
 }
 
 impl TlsState {
-    fn read(paths: &config::Tls) -> anyhow::Result<Self> {
+    fn read(paths: &config::Tls, protocols: &[&[u8]]) -> anyhow::Result<Self> {
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let mut roots = RootCertStore::empty();
         let authorities = certificates(&paths.ca, "ca")?;
@@ -206,7 +211,7 @@ impl TlsState {
             .with_client_cert_verifier(client_verifier.clone())
             .with_single_cert(chain.clone(), key()?)
             .context(KEY_MISMATCH)?;
-        server.alpn_protocols = vec![b"h2".to_vec()];
+        server.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
         // A resumed session takes over the certificates of the one before it, and rustls does not check them again:
         // callers with expired certificates could go on making connections.
         server.session_storage = Arc::new(NoServerSessionStorage {});
@@ -217,7 +222,7 @@ impl TlsState {
             .with_root_certificates(roots)
             .with_client_auth_cert(chain.clone(), key()?)
             .context(KEY_MISMATCH)?;
-        client.alpn_protocols = vec![b"h2".to_vec()];
+        client.alpn_protocols = server.alpn_protocols.clone();
         client.resumption = Resumption::disabled();
         Ok(Self {
             server: Arc::new(server),

@@ -118,6 +118,7 @@ fn follow(
                 ReplicaError::ReplicaAhead { replica: replica.clone() }.to_string()
             }
             FollowerState::CopyDiffers => ReplicaError::CopyDiffers.to_string(),
+            FollowerState::Waits(wait) => wait.to_string(),
             FollowerState::TooOld => ReplicaError::TooOld.to_string(),
         };
         if matches!(following, FollowerState::CaughtUp(_)) {
