@@ -61,7 +61,7 @@ async fn known_damage_is_reported_without_the_former_owners_files() {
     cluster.stop(0);
     std::fs::remove_file(cluster.file("node-1/data/archive-check")).unwrap();
     // With the real timings, a check that began again would need days to reach the second segment.
-    cluster.has_test_timings = false;
+    cluster.production_timings();
     cluster.launch(0, &[]);
     cluster.wait_serving(0).await;
     cluster.wait_for_archive(0, |status| status.faults.concat().contains(FAULT)).await;
