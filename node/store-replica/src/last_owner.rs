@@ -43,6 +43,9 @@ pub enum TakeoverWait {
     CannotAsk(String),
 }
 
+/// The reason not to take over, if any.
+type Objection = Result<Option<TakeoverWait>, ReplicaError>;
+
 /// One follower's search, from a change of the database until an owner uses that database.
 #[derive(Default)]
 pub struct Search {
@@ -53,13 +56,8 @@ pub struct Search {
 }
 
 impl Search {
-    /// Returns the reason not to take over, if any. Asks during [`NEW_SERVER_WAIT`], and while the lease is free.
-    pub fn advance(
-        &mut self,
-        session: &mut Session,
-        replica: &Replica,
-        lease: &Lease,
-    ) -> Result<Option<TakeoverWait>, ReplicaError> {
+    /// Asks during [`NEW_SERVER_WAIT`], and while the lease is free.
+    pub fn advance(&mut self, session: &mut Session, replica: &Replica, lease: &Lease) -> Objection {
         if !lease.awaits_owner {
             *self = Self::default();
             return Ok(None);
@@ -73,12 +71,7 @@ impl Search {
         if self.wait.is_none() && lease.is_expired { unreported(session) } else { Ok(self.wait.clone()) }
     }
 
-    fn ask(
-        &mut self,
-        session: &mut Session,
-        replica: &Replica,
-        lease: &Lease,
-    ) -> Result<Option<TakeoverWait>, ReplicaError> {
+    fn ask(&mut self, session: &mut Session, replica: &Replica, lease: &Lease) -> Objection {
         let sql = "SELECT address FROM tally_replica UNION SELECT $1::text EXCEPT SELECT $2::text";
         let rows = session.rows(sql, &[&lease.holder, &replica.settings.address])?;
         let others = rows.iter().map(|row| row.try_get(0)).collect::<Result<Vec<String>, _>>()?;
@@ -108,7 +101,7 @@ impl Search {
 }
 
 /// Finds a replica that has not reported since a dump was restored.
-fn unreported(session: &mut Session) -> Result<Option<TakeoverWait>, ReplicaError> {
+fn unreported(session: &mut Session) -> Objection {
     let sql = concat!(
         "SELECT address FROM tally_replica WHERE extract(epoch FROM seen) <=
          (SELECT nullif(split_part(server, '@', 2), '')::numeric FROM tally_owner WHERE ",
