@@ -59,6 +59,12 @@ impl JournalKey {
         Some(sealed)
     }
 
+    /// A keyed hash of a setting. Its input is longer than a salt, so it reveals no part of a message's key.
+    pub fn fingerprint(&self, name: &str, value: &str) -> String {
+        let tag = hmac::sign(&self.key, format!("tally/v1/replica-setting-fingerprint {name} {value}").as_bytes());
+        format!("{:08x}", u32::from_be_bytes(tag.as_ref().first_chunk().copied().unwrap_or_default()))
+    }
+
     fn cipher(&self, salt: &[u8]) -> Option<LessSafeKey> {
         UnboundKey::new(&AES_256_GCM, hmac::sign(&self.key, salt).as_ref()).ok().map(LessSafeKey::new)
     }

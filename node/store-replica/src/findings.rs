@@ -20,6 +20,18 @@ impl Status {
             let message = format!("no follower of {node} could take over");
             findings.push(Finding::critical(FindingKind::NoFailover, node, message, "start or update one"));
         }
+        if let Some(owner) = self.replicas.iter().find(|replica| replica.address == owner) {
+            findings.extend(followers.iter().filter_map(|follower| follower.differing_settings(node, owner)));
+        }
+        if self.replicas.len() < self.configured {
+            let message = format!("{node} has only {} of its {} replicas", self.replicas.len(), self.configured);
+            let remedy = "start the others and check their `url_file`, or correct `replicas` under [store]";
+            findings.push(Finding::warning(FindingKind::ReplicaDown, node, message, remedy));
+        }
+        if let Some(error) = &self.read_error {
+            let message = format!("{node} cannot read the status of its replicas ({error})");
+            findings.push(Finding::critical(FindingKind::Database, "status", message, "check the database"));
+        }
         if let Some(risk) = &self.durability_risk {
             let message = format!("{node} would refuse to start on its database");
             findings.push(Finding::critical(FindingKind::Database, "durability", message, risk.to_string()));
@@ -27,9 +39,6 @@ impl Status {
         let mut warn = |subject: &str, message: String, remedy: &str| {
             findings.push(Finding::warning(FindingKind::Database, subject, message, remedy));
         };
-        if let Some(error) = &self.read_error {
-            warn("status", format!("{node} cannot read the status of its replicas ({error})"), "check the database");
-        }
         if let Some(error) = &self.maintenance_error {
             let message = format!("{node} cannot compare its replicas or store a snapshot ({error})");
             warn("maintenance", message, "check the database, and the free space in the owner's `data_dir`");
@@ -49,7 +58,17 @@ impl Status {
 
 impl ReplicaStatus {
     fn can_take_over(&self) -> bool {
-        !self.is_down() && self.schema >= SCHEMA.into() && self.copy != Some(CopyState::Differs)
+        !self.is_down() && self.schema >= SCHEMA.into() && self.copy != Some(CopyState::Differs) && !self.is_failing
+    }
+
+    fn differing_settings(&self, node: &str, owner: &Self) -> Option<Finding> {
+        let differing =
+            self.settings.iter().filter(|(name, own)| owner.settings.get(*name).is_some_and(|it| it != *own));
+        let names = differing.map(|(name, _)| format!("`{name}`")).collect::<Vec<_>>().join(", ");
+        let message = format!("a takeover by replica {} of {node} would change {names}", self.address);
+        let remedy = "give all replicas the same settings and files, and restart those that you change";
+        let subject = format!("settings of {}", self.address);
+        (!names.is_empty()).then(|| Finding::warning(FindingKind::ReplicaDiverged, subject, message, remedy))
     }
 
     fn finding(&self, node: &str) -> Option<Finding> {
@@ -58,6 +77,10 @@ impl ReplicaStatus {
             let message = format!("the store of {node} differs between the owner and replica {address}");
             let remedy = "keep both data directories, and follow \"Copies that differ\" in docs/operate/replicas.md";
             return Some(Finding::critical(FindingKind::ReplicaDiverged, address, message, remedy));
+        }
+        if self.is_failing && !self.is_down() {
+            let message = format!("replica {address} of {node} fails the check of its files, HSM or disk");
+            return Some(Finding::warning(FindingKind::ReplicaDown, address, message, "see that replica's log"));
         }
         let message = format!("replica {address} of {node} has stopped reporting");
         let remedy = "start it; if you have removed it, set `replicas` under [store] to the number that remain";

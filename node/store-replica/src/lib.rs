@@ -37,9 +37,11 @@ pub use snapshot::SNAPSHOT_AFTER_BYTES;
 pub use status::{ReplicaStatus, Status};
 pub use store_move::{MoveProof, check_move_in, move_in, move_out};
 
+use std::collections::BTreeMap;
 use std::num::NonZeroU8;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use tally_store::SqliteStore;
 
@@ -81,4 +83,8 @@ pub struct Replica {
     pub store: Arc<SqliteStore>,
     /// The journal key.
     pub key: Arc<JournalKey>,
+    /// Whether its files or its HSM failed their last check. The details go only to its own log.
+    pub is_failing: AtomicBool,
+    /// The [fingerprints](JournalKey::fingerprint) of its security settings, by names without a space or comma.
+    pub fingerprints: parking_lot::Mutex<BTreeMap<&'static str, String>>,
 }

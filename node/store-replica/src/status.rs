@@ -5,7 +5,9 @@
 
 use crate::database::Session;
 use crate::lease::{current_row, number};
-use crate::{CopyState, DurabilityRisk, Replica, ReplicaError, tables};
+use crate::{CopyState, DurabilityRisk, Replica, ReplicaError, follower, tables};
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tally_store::replica::{Position, SCHEMA};
 
@@ -23,6 +25,10 @@ const REMEMBERED_MAX: i64 = 16;
 /// must be able to report into the table of an older owner.
 const COPY_SEPARATOR: &str = ", copy ";
 
+/// These two parts precede the copy's state, where an owner of 0.4.0 takes them for a part of the version.
+const FAILING_NOTE: &str = ", not ready";
+const SETTINGS_SEPARATOR: &str = ", settings ";
+
 /// The replicas and their database, as the owner last saw them.
 #[derive(Debug, Clone, Default)]
 pub struct Status {
@@ -30,6 +36,8 @@ pub struct Status {
     pub head: u64,
     /// Every known replica, including the owner.
     pub replicas: Vec<ReplicaStatus>,
+    /// How many replicas the owner's configuration names, or 0.
+    pub configured: usize,
     /// The server's version.
     pub server_version: String,
     /// Its `synchronous_commit`.
@@ -65,6 +73,10 @@ pub struct ReplicaStatus {
     pub seq: u64,
     /// How its copy compares with the owner's. `None` for the owner, and for a release that checks no digests.
     pub copy: Option<CopyState>,
+    /// Whether it reports a fault of its files, HSM or disk.
+    pub is_failing: bool,
+    /// The fingerprints of its security settings, by name. A replica of 0.4.0 reports none.
+    pub settings: BTreeMap<String, String>,
 }
 
 impl ReplicaStatus {
@@ -92,17 +104,25 @@ pub fn report(
     local_position: Position,
     copy: Option<CopyState>,
 ) -> Result<(), ReplicaError> {
+    // A follower omits its settings if the owner reports none, because an owner of 0.4.0 would print them.
     let sql = concat!(
-        "INSERT INTO tally_replica SELECT $1, $2, greatest(head - $2, 0), $3, $4, clock_timestamp()
+        "INSERT INTO tally_replica SELECT $1::text, $2, greatest(head - $2, 0),
+             CASE WHEN holder = $1 OR (SELECT strpos(version, $6::text) > 0 FROM tally_replica WHERE address = holder)
+             THEN $5::text ELSE $3::text END, $4, clock_timestamp()
          FROM tally_owner WHERE ",
         current_row!(),
         " ON CONFLICT (address) DO UPDATE SET (seq, behind, version, schema, seen)
              = (excluded.seq, excluded.behind, excluded.version, excluded.schema, excluded.seen)"
     );
+    let is_failing = replica.is_failing.load(Ordering::Relaxed) || follower::has_disk_fault(&replica.store);
+    let settings: Vec<_> = replica.fingerprints.lock().iter().map(|(name, hash)| format!("{name}={hash}")).collect();
     let copy = copy.map(|copy| [COPY_SEPARATOR, copy.as_str()].concat()).unwrap_or_default();
-    let version = format!("{}{copy}", env!("CARGO_PKG_VERSION"));
+    let version = [env!("CARGO_PKG_VERSION"), if is_failing { FAILING_NOTE } else { "" }].concat();
+    let short = format!("{version}{copy}");
+    let full = format!("{version}{SETTINGS_SEPARATOR}{}{copy}", settings.join(" "));
+    let seq = local_position.seq.cast_signed();
     let schema = i64::from(SCHEMA);
-    session.rows(sql, &[&replica.settings.address, &local_position.seq.cast_signed(), &version, &schema]).map(drop)
+    session.rows(sql, &[&replica.settings.address, &seq, &short, &schema, &full, &SETTINGS_SEPARATOR]).map(drop)
 }
 
 /// Returns a replica that has reported a position ahead of `local_position`.
@@ -131,7 +151,7 @@ pub fn read(session: &mut Session, replica: &Replica, watch: &mut SnapshotWatch)
          FROM known, owner WHERE address NOT IN (SELECT address FROM gone) ORDER BY address"
     );
     let remembered = replica.settings.replicas.map_or(REMEMBERED_MAX, |count| count.get().into());
-    let bloat = tables::bloat(session)?;
+    let bloat = tables::bloat(session).unwrap_or_default();
     let server = session.server_settings()?;
     let mut status = Status {
         durability_risk: server.durability_risk(replica.settings.database.durability),
@@ -140,19 +160,24 @@ pub fn read(session: &mut Session, replica: &Replica, watch: &mut SnapshotWatch)
         standbys: server.standbys,
         oldest_snapshot: watch.open_for(bloat.horizon),
         table_bytes: bloat.bytes,
+        configured: replica.settings.replicas.map_or(0, |count| count.get().into()),
         ..Status::default()
     };
     for row in session.rows(sql, &[&remembered, &SILENT_MAX.as_secs_f64()])? {
         let reported: &str = row.try_get(3)?;
         let (version, copy) = reported.split_once(COPY_SEPARATOR).unwrap_or((reported, ""));
+        let (version, settings) = version.split_once(SETTINGS_SEPARATOR).unwrap_or((version, ""));
+        let settings = settings.split(' ').filter_map(|setting| setting.split_once('='));
         status.head = number(&row, 5)?;
         status.replicas.push(ReplicaStatus {
             address: row.try_get(0)?,
             behind: number(&row, 1)?,
             since_report: Duration::from_millis(number(&row, 2)?),
-            version: version.into(),
+            version: version.trim_end_matches(FAILING_NOTE).into(),
             seq: number(&row, 6)?,
             copy: CopyState::parse(copy),
+            is_failing: version.ends_with(FAILING_NOTE),
+            settings: settings.map(|(name, fingerprint)| (name.into(), fingerprint.into())).collect(),
             schema: number(&row, 4)?,
         });
     }

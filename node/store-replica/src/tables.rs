@@ -21,6 +21,7 @@ const REWRITE_BYTES: u64 = 8 << 20;
 const REWRITE_AGE_MAX: u64 = 10_000;
 
 /// The size of the tables, and the database snapshot that keeps them from shrinking.
+#[derive(Default)]
 pub struct Bloat {
     pub bytes: u64,
     /// The ID of the oldest transaction whose row versions PostgreSQL keeps.
@@ -29,16 +30,22 @@ pub struct Bloat {
     age: u64,
 }
 
-/// Every role may read these columns. Sessions without a user are autovacuum's, and those without a database serve
-/// standbys. The query's own snapshot accounts for old write transactions in any database.
+/// Finds no snapshot if the views are hidden. Sessions without a user are autovacuum's, and those without a database
+/// serve standbys. The query's own snapshot accounts for old write transactions in any database.
 pub fn bloat(session: &mut Session) -> Result<Bloat, ReplicaError> {
     let sql = "SELECT pg_relation_size('tally_owner') + pg_relation_size('tally_replica'),
-                      coalesce((array_agg(id::text ORDER BY age(id) DESC))[1], ''), greatest(max(age(id)), 0)::bigint
+        has_table_privilege('pg_stat_activity', 'SELECT') AND has_table_privilege('pg_replication_slots', 'SELECT')";
+    let row = session.rows(sql, &[])?.pop().ok_or(ReplicaError::NoJournal)?;
+    let bytes = number(&row, 0)?;
+    let may_read: bool = row.try_get(1)?;
+
+    let sql = "SELECT coalesce((array_agg(id::text ORDER BY age(id) DESC))[1], ''), greatest(max(age(id)), 0)::bigint
                FROM (SELECT backend_xmin FROM pg_stat_activity
                      WHERE usesysid IS NOT NULL AND (datname IS NULL OR datname = current_database())
                      UNION ALL SELECT xmin FROM pg_replication_slots) AS horizons (id) WHERE id IS NOT NULL";
-    let row = session.rows(sql, &[])?.pop().ok_or(ReplicaError::NoJournal)?;
-    Ok(Bloat { bytes: number(&row, 0)?, horizon: row.try_get(1)?, age: number(&row, 2)? })
+    let oldest = if may_read { session.rows(sql, &[]).unwrap_or_default().pop() } else { None };
+    let Some(row) = oldest else { return Ok(Bloat { bytes, ..Bloat::default() }) };
+    Ok(Bloat { bytes, horizon: row.try_get(0)?, age: number(&row, 1)? })
 }
 
 /// Adds what the tables of 0.2.0 lack, and rewrites tables that an old database snapshot has left large.

@@ -33,21 +33,28 @@ pub fn check_config(file: &Path) -> Vec<String> {
     }));
     outcomes.extend(check_certificates(&config, bundle));
     outcomes.extend(check_hsms(&config));
+    outcomes.extend(check_sections(&config, bundle));
+    outcomes
+        .extend(config.store.as_ref().map(|section| Ok(super::store::settings(&config, section)?.database.check()?)));
+    outcomes.into_iter().filter_map(Result::err).map(|error| format!("{error:#}")).collect()
+}
+
+/// Checks the files that the optional sections name.
+pub(super) fn check_sections(config: &Config, bundle: Option<&Bundle>) -> Vec<anyhow::Result<()>> {
+    let mut outcomes = Vec::new();
     if let Some(tpm) = &config.tpm {
         let advice = "install tpm2-tools, or correct the path";
         outcomes.push(check_file_exists("[tpm] `quote_program`", &tpm.quote_program, advice));
     }
-    outcomes.extend(crate::features::archive::check(&config));
+    outcomes.extend(crate::features::archive::check(config));
     if let Some(recovery) = &config.recovery {
-        outcomes.extend([recovery.read_key(config.mode).map(drop), recovery.check_backup_dir(&config)]);
+        outcomes.extend([recovery.read_key(config.mode).map(drop), recovery.check_backup_dir(config)]);
     }
-    outcomes.extend(config.rpc.as_ref().map(|rpc| check_rpc(&config, rpc, bundle)));
-    outcomes.extend(config.console.as_ref().map(|section| crate::api::helper::console::check(&config, section)));
-    outcomes
-        .extend(config.store.as_ref().map(|section| Ok(super::store::settings(&config, section)?.database.check()?)));
-    outcomes.extend(crate::features::events::check(&config));
+    outcomes.extend(config.rpc.as_ref().map(|rpc| check_rpc(config, rpc, bundle)));
+    outcomes.extend(config.console.as_ref().map(|section| crate::api::helper::console::check(config, section)));
+    outcomes.extend(crate::features::events::check(config));
     outcomes.extend(config.processors.iter().map(|table| processors::read(table).map(drop)));
-    outcomes.into_iter().filter_map(Result::err).map(|error| format!("{error:#}")).collect()
+    outcomes
 }
 
 /// Checks that the data directory exists and is writable, or that the node can create it at its start.
@@ -103,7 +110,7 @@ fn check_local_address(name: &str, address: SocketAddr) -> anyhow::Result<()> {
 
 /// Checks each file of `[tls]` by itself and, if all are valid, whether the private key, the certificate, the CA and
 /// the roster match.
-fn check_certificates(config: &Config, bundle: Option<&Bundle>) -> Vec<anyhow::Result<()>> {
+pub(super) fn check_certificates(config: &Config, bundle: Option<&Bundle>) -> Vec<anyhow::Result<()>> {
     let files = &config.tls;
     let file_checks = [
         tls::certificates(&files.ca, "ca").map(drop),

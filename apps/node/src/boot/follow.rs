@@ -5,6 +5,8 @@
 
 mod direct;
 mod poller;
+mod readiness;
+pub(super) mod settings;
 
 use super::store::{self, WritableStore};
 use super::{hsm, processors};
@@ -111,12 +113,14 @@ pub async fn until_owner(
                 Ok(()) => tracing::info!("reloaded: new connections use the new certificates"),
                 Err(fault) => tracing::error!(fault = format!("{fault:#}"), "reload refused: the previous settings stay in use"),
             },
+            () = readiness::check_and_wait(config.clone(), &replica, &*hsm) => {}
             owned = &mut owned => break owned.context("the follower thread crashed")??,
         }
     };
     // Release the listeners, because the node will bind the same addresses.
     serving.shutdown().await;
     helper.stop().await;
+    blocking::run(|| settings::report(&replica, config));
     tracing::info!("this replica is the owner now");
     Ok(Some(WritableStore::for_owner(ownership, hsm)))
 }

@@ -3,7 +3,7 @@
 //! has reloaded.
 
 use crate::api::health::certificates::peer_expiries;
-use crate::boot::{load_bundle, processors};
+use crate::boot::{follow, load_bundle, processors};
 use crate::clock::now;
 use crate::config::Config;
 use crate::features::events;
@@ -52,14 +52,19 @@ pub async fn on_peer_renewal(node: Arc<Node>, tls: Tls) {
 /// Reloads `[[sink]]` and `[[processor]]`, independently: a faulty sink must not keep a leaked API key in use.
 async fn reload_tables(node: &Arc<Node>) -> anyhow::Result<()> {
     let file = node.config.file.clone();
-    let read = move || Config::load(&file).map(|config| (processors::read_all(&config.processors), config.sinks));
+    let read = move || Config::load(&file).map(|config| (processors::read_all(&config.processors), config));
     let read = tokio::task::spawn_blocking(read).await.context("the task that reads the configuration file crashed")?;
-    let (processors, sinks) =
+    let (processors, config) =
         read.context("the certificates were reloaded, but the event sinks were not, nor the processors")?;
     let processors = processors.map(|processors| node.outbound.configure(processors));
-    let sinks = events::reload(&node.events, sinks).await;
+    let sinks = events::reload(&node.events, config.sinks.clone()).await;
     processors.context("the certificates were reloaded, but the processors were not")?;
-    sinks.context("the certificates were reloaded, but the event sinks were not")
+    sinks.context("the certificates were reloaded, but the event sinks were not")?;
+    if let Some(ownership) = node.replication.ownership() {
+        let in_use = Config { tls: node.config.tls.clone(), ..config };
+        blocking::run(|| follow::settings::report_reloadable(ownership.replica(), &in_use));
+    }
+    Ok(())
 }
 
 async fn reload(node: &Node, tls: &Tls, tables: anyhow::Result<()>) {

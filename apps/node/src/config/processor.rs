@@ -85,7 +85,7 @@ fn default_slots() -> u32 {
 }
 
 impl Processor {
-    pub(super) fn paths(&mut self) -> impl Iterator<Item = &mut PathBuf> {
+    pub(crate) fn paths(&mut self) -> impl Iterator<Item = &mut PathBuf> {
         let Self { secret_file, cert, key, ca, proxy_credentials_file, .. } = self;
         [secret_file, cert, key, ca, proxy_credentials_file].into_iter().flatten()
     }

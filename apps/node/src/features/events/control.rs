@@ -48,6 +48,9 @@ impl NoVerdict {
 
 fn check_one(helper: &Helper, sink: &Sink, node: &NodeName) -> anyhow::Result<()> {
     Selection::read(sink, node).with_context(|| section(sink))?;
+    // A follower's last check can overlap with its start as the owner, and would withdraw that check's files.
+    static CHECKING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
+    let _checking = blocking::lock(&CHECKING);
     helper.allow_files("checked sink", files(sink));
     let verdict = blocking::run(|| helper.call_blocking(CheckSink(sink.clone())));
     helper.allow_files("checked sink", Vec::new());
