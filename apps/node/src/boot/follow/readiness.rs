@@ -19,10 +19,15 @@ pub async fn check_and_wait(config: Config, replica: &Arc<Replica>, hsm: &dyn Hs
         store::run_blocking(move || check_files(&config, &checked)).await??;
         hsm.status().await.fault.map_or(Ok(()), |fault| Err(anyhow::anyhow!("[hsm]: {fault}")))
     });
+
     // A check that hangs is not started again, because each would keep a thread.
-    while tokio::time::timeout(CHECK_INTERVAL, &mut check).await.map(|outcome| report(replica, outcome)).is_err() {
-        report(replica, Err(anyhow::anyhow!("a file, a directory or the HSM does not respond")));
-    }
+    let outcome = loop {
+        match tokio::time::timeout(CHECK_INTERVAL, &mut check).await {
+            Ok(outcome) => break outcome,
+            Err(_) => report(replica, Err(anyhow::anyhow!("a file, a directory or the HSM does not respond"))),
+        }
+    };
+    report(replica, outcome);
     tokio::time::sleep(CHECK_INTERVAL).await;
 }
 
