@@ -2,6 +2,7 @@
 //! loses commits.
 
 mod faults;
+mod histories;
 mod releases;
 
 use crate::freezes::{freeze, key_scope};

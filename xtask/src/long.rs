@@ -82,6 +82,8 @@ pub(crate) const PARTS: &[Part] = &[
     Part { name: "exchange/known-faults", minutes: 12, run: exchange_known_faults },
     Part { name: "merchant/histories", minutes: 19, run: merchant_histories },
     Part { name: "merchant/known-faults", minutes: 10, run: merchant_known_faults },
+    Part { name: "replicas/histories", minutes: 13, run: replica_histories },
+    Part { name: "replicas/known-faults", minutes: 5, run: replica_known_faults },
     Part { name: "restrictive", minutes: 16, run: restrictive },
     Part { name: "reproducible", minutes: 150, run: reproducible },
     Part { name: "speed", minutes: 150, run: speed::run },
@@ -157,6 +159,17 @@ fn disputes(root: &Path) -> anyhow::Result<()> {
 fn known_faults(root: &Path) -> anyhow::Result<()> {
     released::programs(root)?;
     cluster_tests(root, "administration::disputes::promises_hold", "TALLY_ADMINISTRATION_RELEASE", "1")
+}
+
+fn replica_histories(root: &Path) -> anyhow::Result<()> {
+    /// How long new histories are started. One takes under two minutes.
+    const SECONDS: &str = "600";
+    cluster_tests(root, "replicas::histories::", "TALLY_REPLICAS_SECONDS", SECONDS)
+}
+
+fn replica_known_faults(root: &Path) -> anyhow::Result<()> {
+    released::programs(root)?;
+    cluster_tests(root, "replicas::histories::", "TALLY_REPLICAS_RELEASE", "1")
 }
 
 fn payments(root: &Path) -> anyhow::Result<()> {
