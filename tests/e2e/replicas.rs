@@ -1,8 +1,10 @@
 //! A node with several replicas on PostgreSQL: the work that followers do themselves, upgrades, and a database that
 //! loses commits.
 
+mod advice;
 mod faults;
 mod histories;
+mod readiness;
 mod releases;
 
 use crate::freezes::{freeze, key_scope};

@@ -1,5 +1,6 @@
 //! Starts a node: opens its store, policy bundle and HSM, and certifies a new boot key. `serve` then runs the node.
 
+mod ask_replica;
 mod bundle_dir;
 mod check;
 pub mod debug_build;

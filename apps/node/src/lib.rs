@@ -33,6 +33,7 @@ pub use boot::{
     accept_restore, allow_new_store, check_config, init_identity, lift_ban, load_bundle, needs_restart, run,
 };
 pub use features::archive::allow_new_archive;
+pub use features::backup::recovery_key::reuse_recovery_key;
 pub use features::bundle::consents::{accept_change, withdraw_change};
 pub use features::bundle::revote::{accept_revote, withdraw_revote};
 pub use features::shares::repair::{accept_repair, withdraw_repair};

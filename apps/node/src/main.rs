@@ -39,6 +39,13 @@ struct Args {
     /// You can use this option while this node is running.
     #[arg(long)]
     new_archive: bool,
+    /// Allow the node to return to the former recovery key that its configuration names, and exit.
+    ///
+    /// Use this only to undo a mistaken change of key. If the configuration is merely outdated, correct it instead.
+    ///
+    /// You can use this option while this node is running.
+    #[arg(long)]
+    reuse_recovery_key: bool,
     /// Check the configuration and the files that it refers to, report all problems, and exit.
     #[arg(long)]
     check_config: bool,
@@ -165,6 +172,7 @@ impl Args {
             ("--init", self.init),
             ("--new-store", self.new_store),
             ("--new-archive", self.new_archive),
+            ("--reuse-recovery-key", self.reuse_recovery_key),
             ("--check-config", self.check_config),
             ("--accept-restore", self.accept_restore.is_some()),
             ("--accept-node", !self.accept_node.is_empty()),
@@ -238,6 +246,9 @@ fn start(args: &Args) -> anyhow::Result<()> {
         tally_node::lifecycle::install_signal_handlers()?;
     }
     let config = Config::load(file)?;
+    if args.reuse_recovery_key {
+        return print_line(&tally_node::reuse_recovery_key(&config)?);
+    }
     if args.new_archive {
         tally_node::allow_new_archive(&config)?;
         print_line(

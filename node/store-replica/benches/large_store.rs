@@ -110,12 +110,19 @@ fn open(server: &Postgres, name: &str, dir: &Path) -> Arc<Replica> {
         address: name.into(),
         dir: dir.into(),
         snapshot_after: SNAPSHOT_AFTER_BYTES,
+        ask: None,
         // No node renews the lease here, so it must outlast the comparison.
         lease: *LEASE_RANGE.end() * 100,
         replicas: None,
     };
     let key = JournalKey::new(&SecretBytes::new(vec![7; 32]), Vec::new());
-    Arc::new(Replica { settings, store: Arc::new(store.unwrap()), key: Arc::new(key) })
+    Arc::new(Replica {
+        settings,
+        store: Arc::new(store.unwrap()),
+        key: Arc::new(key),
+        is_failing: false.into(),
+        fingerprints: Default::default(),
+    })
 }
 
 fn catch_up(follower: &mut Follower) {

@@ -117,6 +117,8 @@ pub enum ReplicaError {
     System { what: String },
     #[error(transparent)]
     Store(#[from] StoreError),
+    #[error(transparent)]
+    Waits(#[from] crate::TakeoverWait),
 }
 
 impl ReplicaError {

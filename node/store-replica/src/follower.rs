@@ -213,9 +213,9 @@ impl Follower {
 }
 
 /// A follower applies entries without an fsync, so it can be up to date on a disk that it could not serve from.
-fn has_disk_fault(store: &SqliteStore) -> bool {
+pub fn has_disk_fault(store: &SqliteStore) -> bool {
     let io = store.io_state().status();
-    io.are_files_lost || io.write.is_some_and(|age| age >= DISK_PROBE_MAX)
+    io.are_files_lost || io.write_error.is_some() || io.write.is_some_and(|age| age >= DISK_PROBE_MAX)
 }
 
 fn holder(replica: &Replica, lease: &Lease) -> Option<LeaseHolder> {

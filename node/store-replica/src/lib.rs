@@ -16,6 +16,7 @@ mod error;
 mod findings;
 mod follower;
 mod journal;
+mod last_owner;
 mod lease;
 mod owner;
 mod snapshot;
@@ -31,11 +32,12 @@ pub use database::Database;
 pub use durability::{Durability, DurabilityRisk, SynchronousCommit};
 pub use error::ReplicaError;
 pub use follower::{Follower, FollowerState, LeaseHolder, PollOutcome};
+pub use last_owner::{Answer, Ask, TakeoverWait};
 pub use lease::{DEFAULT_LEASE, LEASE_RANGE};
 pub use owner::{LeaseLoss, Ownership};
 pub use snapshot::SNAPSHOT_AFTER_BYTES;
 pub use status::{ReplicaStatus, Status};
-pub use store_move::{MoveProof, check_move_in, move_in, move_out};
+pub use store_move::{MoveProof, check_move_in, move_in, move_out, replace_lost_database};
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU8;
@@ -61,6 +63,8 @@ pub struct Settings {
     pub lease: Duration,
     /// How many replicas the operator runs, if known. Further ones that have stopped reporting are forgotten.
     pub replicas: Option<NonZeroU8>,
+    /// How it asks the other replicas after a change of the database. Without it, they count as silent.
+    pub ask: Option<Ask>,
 }
 
 impl Settings {

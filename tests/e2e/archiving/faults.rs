@@ -24,7 +24,7 @@ async fn wait_healthy(cluster: &Cluster, dropped: u64) {
 }
 
 /// The file with the entries of a full segment. Copies of the unfinished segment are smaller.
-fn data_file(cluster: &Cluster, segment: u64) -> PathBuf {
+pub(super) fn data_file(cluster: &Cluster, segment: u64) -> PathBuf {
     let start = format!("/{:015}-", segment * SEGMENT);
     let is_data = |path: &PathBuf| path.to_str().unwrap().contains(&start) && path.extension().unwrap() == "data";
     let files = files_below(&cluster.archive_dir(0)).into_iter().filter(is_data);

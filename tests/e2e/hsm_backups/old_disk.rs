@@ -1,6 +1,7 @@
 //! A home node keeps its HSM, and gets an older copy of its disk, or an empty one.
 
 mod directories;
+mod former_key;
 mod logged_loss;
 
 use super::{restore, start, wait_for_backup_state};
@@ -293,6 +294,12 @@ async fn cancelled_destruction_is_held(cluster: Cluster, held_state: &str) {
     restart_ahead(&mut cluster, ahead_ms).await;
     cluster.wait_rounds(0, Task::Housekeeping, 2).await;
     restart_ahead(&mut cluster, 0).await;
+    // Only the older edition can be rolled back.
+    if held_state != "disabled" {
+        cluster.stop(0);
+        assert!(cluster.run_text(0, &format!("{TALLYD} --downgrade-store")).contains("holds the destruction"));
+        start(&mut cluster).await;
+    }
     let client = cluster.at(0);
     assert_eq!(vault::state(&client, "vault", 1).await, held_state);
     assert!(cluster.run_text(0, "tally node status").contains("holds the destruction of version 1 of KEK vault"));

@@ -77,8 +77,10 @@ pub async fn until_owner(
     processors::read_all(&config.processors)?;
     let tls = Tls::load(&config.tls)?;
     let hsm = hsm::connect(config).context("cannot use the HSM")?;
+    let file = store::open_file(config)?;
     let replica = tokio::select! {
-        replica = open_replica(config, section, &*hsm) => replica?,
+        replica = open_replica(config, section, &file, &*hsm) => replica?,
+        Some(never) = super::ask_replica::answer(config, &file) => match never {},
         () = &mut *stop => return Ok(None),
     };
     let own_listeners = Listeners::from_config(config, section);
@@ -142,8 +144,12 @@ async fn announce_owner(helper: Arc<Helper>, mut owner: watch::Receiver<Owner>) 
 
 /// Opens the replica, retrying while the database is unreachable, rejects the login or lacks its standby. A failover
 /// can cause each of these. Any other error aborts startup.
-async fn open_replica(config: &Config, section: &config::Store, hsm: &dyn Hsm) -> anyhow::Result<Arc<Replica>> {
-    let file = store::open_file(config)?;
+async fn open_replica(
+    config: &Config,
+    section: &config::Store,
+    file: &Arc<tally_store::SqliteStore>,
+    hsm: &dyn Hsm,
+) -> anyhow::Result<Arc<Replica>> {
     let mut last_error = String::new();
     loop {
         match store::replica(store::settings(config, section)?, file.clone(), hsm).await {
@@ -153,7 +159,8 @@ async fn open_replica(config: &Config, section: &config::Store, hsm: &dyn Hsm) -
                 }
                 tokio::time::sleep(RETRY_INTERVAL).await;
             }
-            outcome => return outcome,
+            Err(error) => return Err(error),
+            Ok(replica) => return super::first_start::finish(config).map(|()| replica),
         }
     }
 }

@@ -9,6 +9,7 @@ use super::boot;
 use super::hsm::create_sealing_key;
 use super::store::WritableStore;
 use crate::config::{Config, Mode};
+use crate::features::backup::recovery_key;
 use crate::features::backup::state::StoredBackup;
 use crate::features::hsm_backup;
 use crate::features::hsm_backup::loss::{self, Loss};
@@ -100,6 +101,7 @@ pub async fn restore(
          --restore-request` first"
     );
     let (node, ..) = boot(config, None).await?;
+    recovery_key::check_not_former(&node.backup).await?;
     let key = request_key(&node.config, &*node.hsm).await?;
     let grant =
         Grant::open(&grant, &key).context("the file is not a valid grant for this node's open restore request")?;

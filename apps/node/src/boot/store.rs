@@ -70,7 +70,10 @@ pub fn open_file(config: &Config) -> anyhow::Result<Arc<SqliteStore>> {
     let options = Options { replica: config.store.is_some(), ..Options::default() };
     let store =
         SqliteStore::open_with(&path, &options).with_context(|| format!("cannot open the store {}", path.display()))?;
-    first_start::finish(config)?;
+    // A replica keeps the marker until the database has a store, because `--store-to postgres` needs it.
+    if config.store.is_none() {
+        first_start::finish(config)?;
+    }
     Ok(Arc::new(store))
 }
 
@@ -110,6 +113,7 @@ pub fn settings(config: &Config, section: &config::Store) -> anyhow::Result<Sett
         snapshot_after: SNAPSHOT_AFTER_BYTES,
         lease: section.lease,
         replicas: section.replicas,
+        ask: Some(super::ask_replica::asker(config.clone())),
     })
 }
 
@@ -121,7 +125,8 @@ pub async fn replica(settings: Settings, store: Arc<SqliteStore>, hsm: &dyn Hsm)
         "the HSM cannot decrypt the journal key: every replica needs the node's own HSM, or a copy of it \
          made after `--store-to postgres`",
     )?;
-    Ok(Arc::new(Replica { settings, store, key: Arc::new(JournalKey::new(&key, sealed)) }))
+    let key = Arc::new(JournalKey::new(&key, sealed));
+    Ok(Arc::new(Replica { settings, store, key, is_failing: false.into(), fingerprints: Default::default() }))
 }
 
 /// Generates a key for a new journal, and checks that the HSM can encrypt and decrypt it.

@@ -60,7 +60,7 @@ pub async fn move_store(
             first_start::check_opened(config, &store)?;
             let key = store::new_journal_key(&settings, &*hsm).await?;
             tracing::info!("copying the store to the database and reading it back");
-            let replica = Replica { settings, store, key };
+            let replica = Replica { settings, store, key, is_failing: false.into(), fingerprints: Default::default() };
             let upload = move || match is_database_lost {
                 true => tally_store_replica::replace_lost_database(&replica, check),
                 false => tally_store_replica::move_in(&replica, check),

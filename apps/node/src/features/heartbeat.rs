@@ -148,7 +148,8 @@ async fn exchange(ctx: &Arc<HeartbeatContext>, peer: &NodeName) -> Result<Follow
                 ctx.fences.with_peer(peer, |state| state.fences_without_proof = true);
                 update_fenced_state(ctx, &format!("{peer} has fenced it"));
             } else if refusal.reason == Reason::RolledBack {
-                tracing::error!(peer = %peer, "the peer has fenced this node without proof of a rollback; the peer's \
+                tracing::error!(peer = %peer, "the peer has fenced this node without proof of a rollback; check \
+                     that it runs only once, and from its newest disk. Then the peer's \
                      operator can accept this node with `tallyd --accept-restore`");
             } else if refusal.reason == Reason::UnknownNode {
                 tracing::warn!(peer = %peer, "the peer does not know this machine's keys: the bundle that lists it \

@@ -3,8 +3,11 @@
 
 mod copies;
 mod failover;
+mod health;
 mod journal;
+mod last_owner;
 mod lease;
+mod login;
 mod server;
 mod tables;
 
@@ -68,9 +71,16 @@ impl Machine {
             snapshot_after: self.snapshot_after,
             lease: self.lease,
             replicas: self.replicas,
+            ask: None,
         };
         let key = JournalKey::new(&SecretBytes::new(vec![7; 32]), b"sealed".to_vec());
-        Arc::new(Replica { settings, store: Arc::new(store.unwrap()), key: Arc::new(key) })
+        Arc::new(Replica {
+            settings,
+            store: Arc::new(store.unwrap()),
+            key: Arc::new(key),
+            is_failing: false.into(),
+            fingerprints: Default::default(),
+        })
     }
 
     fn become_owner(&self) -> Ownership {

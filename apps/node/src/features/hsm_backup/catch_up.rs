@@ -16,7 +16,8 @@ use tally_ports::store::hsm_backup::{BackupWrite, PAGE_ROWS};
 /// The `state` of a deleted card or domain in a backup.
 const DELETED: u32 = 3;
 
-const FORKED_ADVICE: &str = "the two cannot be merged. Keep the store with `tallyd --accept-loss`, or keep the backup";
+const FORKED_ADVICE: &str = "the two cannot be merged. Check that both are the newest copies. Then give up the \
+     changes of one: keep the store with `tallyd --accept-loss`, or keep the backup";
 
 /// Whether the store is behind, so that this backup's keys must replace those in the store.
 pub(super) fn is_needed(ctx: &HsmBackupContext, own: &OwnBackup) -> anyhow::Result<bool> {
@@ -27,7 +28,7 @@ pub(super) fn is_needed(ctx: &HsmBackupContext, own: &OwnBackup) -> anyhow::Resu
     let Some((file, _)) = own.newest_manifest.as_ref().filter(|(_, manifest)| manifest.generation >= stored) else {
         bail!(
             "this directory has no signed manifest that is newer than the store: use a later copy of the backup \
-             directory, or run `tallyd --accept-loss`"
+             directory. If there is none, give up the later changes with `tallyd --accept-loss`"
         );
     };
     // The restore would encrypt the keys' copies to a key that an old configuration names.
@@ -108,7 +109,10 @@ pub(super) fn domain_of(record: &HsmKeyRecord) -> Result<TokenDomain, Refusal> {
 /// Makes the store the successor of this generation. It serves again, unless it has seen a still newer backup.
 pub(super) async fn continue_after(ctx: &HsmBackupContext, generation: u64) -> anyhow::Result<()> {
     let is_newest = ctx.old_state.notes().newer_backup.is_none_or(|seen| seen <= generation);
-    ensure!(is_newest, "this node has seen a still newer backup: restore that one, or run `tallyd --accept-loss`");
+    ensure!(
+        is_newest,
+        "this node has seen a still newer backup: restore it. If it is lost, run `tallyd --accept-loss`"
+    );
     let next = generation.max(ctx.vault_store.backup_generation()?) + 1;
     commit(ctx, WriteBatch { writes: vec![restore_fence::backup_restored(ctx)?], log_entries: Vec::new() }).await?;
     // The generation comes last, because a repeated restore refuses a backup below it.

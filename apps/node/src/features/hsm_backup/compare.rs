@@ -24,8 +24,9 @@ const GENERATION_MAX: u64 = 1 << 62;
 /// The kinds of file whose version is a generation, so that a missing manifest hides nothing.
 const KEY_KINDS: [BackupKind; 3] = [BackupKind::Kek, BackupKind::Domain, BackupKind::HsmSigningKey];
 
-pub(super) const NEWER_REMEDY: &str = "stop the node, and either restore the backup with `tallyd --restore`, or run \
-     `tallyd --accept-loss`; see docs/runbooks/restore.md";
+pub(super) const NEWER_REMEDY: &str = "stop the node, and check that `data_dir` is its newest disk. If it is, restore \
+     the backup with `tallyd --restore`, or give up the later changes with `tallyd --accept-loss`; \
+     see docs/runbooks/restore.md";
 
 const VANISHED: &str = "the backup directory has none of this machine's keys; mount it, or, if it is lost, stop a \
      restored node and run `tallyd --accept-loss`";

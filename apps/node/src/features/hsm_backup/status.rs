@@ -81,7 +81,8 @@ fn absent_state(writer: &BackupWriter, name: &KeyName, former_files: &[StoredBac
     let reason = if !is_restored && former_files.iter().any(|stored| stored.label.name == name.as_str()) {
         "it is not on this machine, but in an earlier backup: stop the node, and run `tallyd --restore`"
     } else {
-        "it is not on this machine: stop the node, and restore a backup that has it, or run `tallyd --accept-loss`"
+        "it is not on this machine: stop the node, and restore a backup that has it. If none does, run \
+         `tallyd --accept-loss`"
     };
     BackupItemState::Absent { reason }
 }
