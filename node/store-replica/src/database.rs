@@ -120,6 +120,17 @@ impl Database {
         self.session().rows("SELECT 1", &[]).map(drop)
     }
 
+    /// Checks that a new connection's login is not rejected. An open session outlives its password.
+    ///
+    /// # Errors
+    /// [`ReplicaError::Refused`].
+    pub fn check_login(&self) -> Result<(), ReplicaError> {
+        match self.open() {
+            Err(error @ ReplicaError::Refused { .. }) => Err(error),
+            _ => Ok(()),
+        }
+    }
+
     /// Checks that each connection has a server process of its own, and keeps it. Otherwise a session would lose its
     /// prepared statements and its settings, including `synchronous_commit`. This leaves nothing in a pooled session.
     ///

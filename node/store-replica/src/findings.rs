@@ -11,6 +11,9 @@ const OLD_SNAPSHOT: Duration = Duration::from_secs(3_600);
 /// The size from which the constantly changing tables are reported: eight times that at which the owner rewrites them.
 const LARGE_TABLE_BYTES: u64 = 64 << 20;
 
+/// A follower catches up before it takes over. This many entries are minutes of a busy node's work.
+const BEHIND_MAX: u64 = 100_000;
+
 impl Status {
     /// What the operator of `node` needs to know. `owner` is the owner's address.
     pub fn findings(&self, node: &str, owner: &str) -> Vec<Finding> {
@@ -58,7 +61,8 @@ impl Status {
 
 impl ReplicaStatus {
     fn can_take_over(&self) -> bool {
-        !self.is_down() && self.schema >= SCHEMA.into() && self.copy != Some(CopyState::Differs) && !self.is_failing
+        let has_good_copy = self.behind <= BEHIND_MAX && self.copy != Some(CopyState::Differs);
+        !self.is_down() && self.schema >= SCHEMA.into() && has_good_copy && !self.is_failing
     }
 
     fn differing_settings(&self, node: &str, owner: &Self) -> Option<Finding> {
@@ -79,7 +83,7 @@ impl ReplicaStatus {
             return Some(Finding::critical(FindingKind::ReplicaDiverged, address, message, remedy));
         }
         if self.is_failing && !self.is_down() {
-            let message = format!("replica {address} of {node} fails the check of its files, HSM or disk");
+            let message = format!("replica {address} of {node} fails the check of its files, login, HSM or disk");
             return Some(Finding::warning(FindingKind::ReplicaDown, address, message, "see that replica's log"));
         }
         let message = format!("replica {address} of {node} has stopped reporting");

@@ -31,7 +31,8 @@ pub enum Answer {
 pub enum TakeoverWait {
     #[error(
         "the database was restored, and {0} may be the last owner: start it with this database in its `url_file`. \
-         Only if its `data_dir` is lost, run: DELETE FROM tally_replica WHERE address = '{0}'"
+         Only if that address is no longer used, or its `data_dir` is lost, run: \
+         DELETE FROM tally_replica WHERE address = '{0}'"
     )]
     Unreported(String),
     #[error(
@@ -46,9 +47,13 @@ pub enum TakeoverWait {
 /// The reason not to take over, if any.
 type Objection = Result<Option<TakeoverWait>, ReplicaError>;
 
-/// One follower's search, from a change of the database until an owner uses that database.
+/// One follower's search, from a change of the database until an owner uses that database. A replica that starts
+/// and finds no owner searches too, because the others may have moved to another database.
 #[derive(Default)]
 pub struct Search {
+    has_seen_owner: bool,
+    /// Since when an owner has been serving although the lease in this database is free.
+    serves_elsewhere_since: Option<Instant>,
     began_at: Option<Instant>,
     asked_at: Option<Instant>,
     served_at: BTreeMap<String, Instant>,
@@ -58,8 +63,8 @@ pub struct Search {
 impl Search {
     /// Asks during [`NEW_SERVER_WAIT`], and while the lease is free.
     pub fn advance(&mut self, session: &mut Session, replica: &Replica, lease: &Lease) -> Objection {
-        if !lease.awaits_owner {
-            *self = Self::default();
+        if !lease.awaits_owner && (self.has_seen_owner || !lease.is_expired) {
+            *self = Self { has_seen_owner: true, ..Self::default() };
             return Ok(None);
         }
 
@@ -81,8 +86,15 @@ impl Search {
             Err(wait) => return Ok(Some(wait)),
         };
 
-        // An owner is silent while it restarts, so its last answer counts for a while.
-        self.served_at.retain(|_, at| at.elapsed() < NEW_SERVER_WAIT);
+        // An owner is silent while it restarts, so its last answer counts for a while. One that has long outlasted the
+        // lease uses another database, so its answer keeps counting.
+        let since = self.serves_elsewhere_since;
+        let is_elsewhere = |at: Instant| since.is_some_and(|since| at > since + NEW_SERVER_WAIT);
+        self.served_at.retain(|_, at| at.elapsed() < NEW_SERVER_WAIT || is_elsewhere(*at));
+        if lease.is_expired && answers.contains(&Answer::Serves) {
+            self.serves_elsewhere_since.get_or_insert_with(Instant::now);
+        }
+
         for (address, answer) in others.into_iter().zip(answers) {
             match answer {
                 Answer::Serves => _ = self.served_at.insert(address, Instant::now()),

@@ -40,6 +40,7 @@ fn report(replica: &Replica, outcome: anyhow::Result<()>) {
 
 fn check_files(config: &Config, replica: &Replica) -> anyhow::Result<()> {
     super::settings::report(replica, config);
+    replica.settings.database.check_login()?;
     let bundle = startup_bundle::find(config, &*replica.store)?.bundle;
     let certificates = check::check_certificates(config, Some(&bundle));
     certificates.into_iter().chain(check::check_sections(config, Some(&bundle))).collect()
