@@ -138,7 +138,7 @@ struct Args {
     /// entry, which the command prints without this option. Requests and cards after that entry are lost.
     #[arg(long, requires = "store_to")]
     database_lost: bool,
-    /// With --store-to, check that the store can be moved, without moving it. With --accept-loss, only list the loss.
+    /// With --store-to, check the database, without moving the store. With --accept-loss, only list the loss.
     #[arg(long, requires = "has_dry_run")]
     dry_run: bool,
     /// With --store-to, print the result of the verification as JSON.

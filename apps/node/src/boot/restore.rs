@@ -101,7 +101,6 @@ pub async fn restore(
          --restore-request` first"
     );
     let (node, ..) = boot(config, None).await?;
-    recovery_key::check_not_former(&node.backup).await?;
     let key = request_key(&node.config, &*node.hsm).await?;
     let grant =
         Grant::open(&grant, &key).context("the file is not a valid grant for this node's open restore request")?;
@@ -120,6 +119,13 @@ pub async fn restore(
         "{} has no backup of {grant_node}: name that node's backup directory with --restore-from",
         backup_dir.dir().display()
     );
+
+    recovery_key::apply_consent(&node.backup, &files).await?;
+    recovery_key::check_not_former(&node.backup).await?;
+    if node.config.recovery.as_ref().is_some_and(|recovery| recovery.backup_dir == backup_dir.dir()) {
+        recovery_key::check_is_latest(&node.backup, &files)?;
+    }
+
     let context = RestoreContext { node, backup_dir, files, grant };
     shares::restore(&context, &mut report).await;
     restore_hsm_keys(&context, allow_older, &mut report).await;

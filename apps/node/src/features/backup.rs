@@ -155,6 +155,10 @@ pub async fn maintain(ctx: Arc<BackupContext>) {
     let mut last_retry = Instant::now();
     loop {
         if scanner.run(&ctx, target).await {
+            // An old disk with its old configuration would now write the missing shares to the replaced key.
+            let is_key_replaced = recovery_key::check_is_latest(&ctx, &ctx.backups.files()).is_err();
+            ctx.backups.inventory().is_key_replaced = is_key_replaced;
+
             let retry = last_retry.elapsed() >= timings().backup_retry;
             if retry {
                 last_retry = Instant::now();

@@ -56,10 +56,28 @@ pub async fn check_not_former(ctx: &Arc<BackupContext>) -> anyhow::Result<()> {
     ensure!(
         !is_former(ctx),
         "the configured recovery key was replaced by {stored}: set `key` under [recovery] to that key on every \
-         replica, and restart them. Only if the replacement was a mistake, run `tallyd --reuse-recovery-key` while \
-         the node runs"
+         replica, and restart them. Only if the replacement was a mistake, or was undone after this disk was \
+         copied, run `tallyd --reuse-recovery-key`"
     );
     Ok(())
+}
+
+/// Fails if the configuration is an older copy too, and names a recovery key whose shares may be destroyed by now.
+pub fn check_is_latest(ctx: &BackupContext, files: &[StoredBackup]) -> anyhow::Result<()> {
+    let notes = ctx.old_state.notes();
+    let Some(key) = ctx.backups.key_id().filter(|key| notes.recovery_key == key.0) else { return Ok(()) };
+    let is_later =
+        |stored: &&StoredBackup| stored.recovery_key != key && stored.created_at.0 > notes.recovery_key_since_ms;
+    files.iter().find(is_later).map_or(Ok(()), |stored| Err(replaced_key_error(stored)))
+}
+
+pub fn replaced_key_error(later: &StoredBackup) -> anyhow::Error {
+    anyhow::anyhow!(
+        "{} shows that the configured recovery key was replaced by {}: set `key` under [recovery] to the present \
+         recovery key, and restart the node",
+        later.file,
+        later.recovery_key
+    )
 }
 
 /// Adds the keys that were replaced under 0.4.0 or earlier. Every start does this once, because 0.4.0 drops the list.
@@ -77,8 +95,9 @@ fn keys_before_stored_one(ctx: &BackupContext, dir: &BackupDir) -> anyhow::Resul
     let notes = ctx.old_state.notes().clone();
     let written_at = |key| dir.stamp(&RecoveryKey::file_name(key)).map(|(_, at)| at);
     let since = UNIX_EPOCH + Duration::from_millis(notes.recovery_key_since_ms);
-    // Either time can be too late: the node's clock may have been ahead, and the file may be a copy.
-    let since = Digest::from_slice(&notes.recovery_key).and_then(written_at).map_or(since, |at| at.min(since));
+    // If the node's clock was ahead, even a new key's file would be older than that time.
+    let own_file = Digest::from_slice(&notes.recovery_key).and_then(written_at);
+    let since = own_file.filter(|_| since > UNIX_EPOCH + Duration::from_millis(now().0)).unwrap_or(since);
 
     let keys = keys_in(dir.dir()).with_context(|| format!("cannot list {}", dir.dir().display()))?;
     Ok(keys.iter().map(RecoveryKey::id).filter(|key| written_at(*key).is_some_and(|at| at < since)).collect())

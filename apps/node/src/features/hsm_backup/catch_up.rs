@@ -1,7 +1,8 @@
 //! The checks and the last step of a restore that brings an older store up to this machine's own backup.
 
 use super::HsmBackupContext;
-use super::compare::{OwnBackup, replaced_key_error};
+use super::compare::OwnBackup;
+use crate::features::backup::recovery_key::replaced_key_error;
 use crate::state::disk::{commit, restore_notes};
 use crate::state::restore_fence;
 use anyhow::{bail, ensure};

@@ -139,24 +139,6 @@ async fn compare(ctx: &Arc<HsmBackupContext>, files: Vec<Result<StoredBackup, St
     Ok(())
 }
 
-/// Fails if the configuration is an older copy too, and names a recovery key whose shares may be destroyed by now.
-pub(super) fn check_recovery_key_is_latest(ctx: &HsmBackupContext, files: &[StoredBackup]) -> anyhow::Result<()> {
-    let notes = ctx.old_state.notes();
-    let Some(key) = ctx.backup.backups().key_id().filter(|key| notes.recovery_key == key.0) else { return Ok(()) };
-    let is_later =
-        |stored: &&StoredBackup| stored.recovery_key != key && stored.created_at.0 > notes.recovery_key_since_ms;
-    files.iter().find(is_later).map_or(Ok(()), |stored| Err(replaced_key_error(stored)))
-}
-
-pub(super) fn replaced_key_error(later: &StoredBackup) -> anyhow::Error {
-    anyhow::anyhow!(
-        "{} shows that the configured recovery key was replaced by {}: set `key` under [recovery] to the present \
-         recovery key, and restart the node",
-        later.file,
-        later.recovery_key
-    )
-}
-
 /// Records that the store is current after its last restore, and which recovery key it uses.
 pub(super) async fn record_current(ctx: &HsmBackupContext, files: &[StoredBackup]) -> anyhow::Result<()> {
     let restored_at = ctx.fences.restored_at();

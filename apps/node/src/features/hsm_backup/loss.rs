@@ -1,9 +1,10 @@
 //! Finds the keys that this machine has lost, and records that its operator accepts their loss, or that of a newer
 //! backup.
 
-use super::compare::{self, OwnBackup};
+use super::compare::OwnBackup;
 use super::{HsmBackupContext, catch_up, loss_log};
 use crate::clock::now;
+use crate::features::backup::recovery_key;
 use crate::features::backup::state::StoredBackup;
 use crate::state::disk::restore_notes;
 use crate::state::hsm_keys::HsmKeyEntry;
@@ -79,7 +80,7 @@ impl Loss {
             let files: Result<Vec<_>, _> = dir.list()?.into_keys().map(read).collect();
             let mut files = files.context("repair this file, or move it out of the backup directory")?;
             files.retain(|stored| stored.label.node == *ctx.name() && stored.label.cluster == ctx.boot.cluster);
-            compare::check_recovery_key_is_latest(ctx, &files)?;
+            recovery_key::check_is_latest(&ctx.backup, &files)?;
             let machine = ctx.machine();
             files.retain(|stored| machine.matches_label(&stored.label));
             let own = OwnBackup::read(ctx, dir, &files)?;

@@ -175,7 +175,7 @@ impl BackupWriter {
         recovery_key::learn_former_keys(&self.ctx.backup).await?;
         recovery_key::apply_consent(&self.ctx.backup, &files).await?;
         recovery_key::check_not_former(&self.ctx.backup).await?;
-        let key_check = compare::check_recovery_key_is_latest(&self.ctx, &files);
+        let key_check = recovery_key::check_is_latest(&self.ctx.backup, &files);
         backups.inventory().is_key_replaced = key_check.is_err();
         key_check?;
         ensure!(
