@@ -120,7 +120,7 @@ impl Follower {
     pub fn poll(&mut self) -> Result<PollOutcome, ReplicaError> {
         let session = &mut self.session;
         let replica = &*self.replica;
-        let lease = lease::read(session)?;
+        let lease = lease::read(session).inspect_err(|_| self.search.lose_sight())?;
         lease.check(replica)?;
         let is_caught_up = catch_up(session, replica, &replica.store, lease.head, Some(&mut self.copy_check))?;
         self.copy = self.copy_check.state(replica)?;

@@ -37,7 +37,8 @@ pub enum TakeoverWait {
     Unreported(String),
     #[error(
         "the database has changed, and an owner still serves at {0}: check `url_file` on every replica. To change \
-         the database, stop this replica and then all others, and start the last owner first"
+         the database, stop this replica and then all others, and start the last owner first. If that owner is \
+         gone for good, restart this replica"
     )]
     Serves(String),
     #[error("the database has changed, and this replica cannot ask the last owner: {0}")]
@@ -61,6 +62,11 @@ pub struct Search {
 }
 
 impl Search {
+    /// While the database is unreachable, the owner may move to another one.
+    pub fn lose_sight(&mut self) {
+        self.has_seen_owner = false;
+    }
+
     /// Asks during [`NEW_SERVER_WAIT`], and while the lease is free.
     pub fn advance(&mut self, session: &mut Session, replica: &Replica, lease: &Lease) -> Objection {
         if !lease.awaits_owner && (self.has_seen_owner || !lease.is_expired) {

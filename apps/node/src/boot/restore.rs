@@ -122,9 +122,7 @@ pub async fn restore(
 
     recovery_key::apply_consent(&node.backup, &files).await?;
     recovery_key::check_not_former(&node.backup).await?;
-    if node.config.recovery.as_ref().is_some_and(|recovery| recovery.backup_dir == backup_dir.dir()) {
-        recovery_key::check_is_latest(&node.backup, &files)?;
-    }
+    recovery_key::check_is_latest(&node.backup, &files)?;
 
     let context = RestoreContext { node, backup_dir, files, grant };
     shares::restore(&context, &mut report).await;

@@ -55,9 +55,9 @@ pub async fn check_not_former(ctx: &Arc<BackupContext>) -> anyhow::Result<()> {
     learn_former_keys(ctx).await?;
     ensure!(
         !is_former(ctx),
-        "the configured recovery key was replaced by {stored}: set `key` under [recovery] to that key on every \
-         replica, and restart them. Only if the replacement was a mistake, or was undone after this disk was \
-         copied, run `tallyd --reuse-recovery-key`"
+        "the configured recovery key was replaced by {stored}. Ask the custodians which key is current. If it is that \
+         one, set `key` under [recovery] to it on every replica, and restart them. Only if it is the configured one, \
+         run `tallyd --reuse-recovery-key`"
     );
     Ok(())
 }
@@ -65,16 +65,25 @@ pub async fn check_not_former(ctx: &Arc<BackupContext>) -> anyhow::Result<()> {
 /// Fails if the configuration is an older copy too, and names a recovery key whose shares may be destroyed by now.
 pub fn check_is_latest(ctx: &BackupContext, files: &[StoredBackup]) -> anyhow::Result<()> {
     let notes = ctx.old_state.notes();
-    let Some(key) = ctx.backups.key_id().filter(|key| notes.recovery_key == key.0) else { return Ok(()) };
-    let is_later =
-        |stored: &&StoredBackup| stored.recovery_key != key && stored.created_at.0 > notes.recovery_key_since_ms;
+    let Some(key) = ctx.backups.key_id() else { return Ok(()) };
+    let in_use_at = if notes.recovery_key.is_empty() {
+        // A new store knows no key, so only the files show their order.
+        files.iter().filter(|stored| stored.recovery_key == key).map(|stored| stored.created_at.0).max()
+    } else {
+        (notes.recovery_key == key.0).then_some(notes.recovery_key_since_ms)
+    };
+    let Some(in_use_at) = in_use_at else { return Ok(()) };
+
+    let is_later = |stored: &&StoredBackup| {
+        stored.label.node == *ctx.name() && stored.recovery_key != key && stored.created_at.0 > in_use_at
+    };
     files.iter().find(is_later).map_or(Ok(()), |stored| Err(replaced_key_error(stored)))
 }
 
 pub fn replaced_key_error(later: &StoredBackup) -> anyhow::Error {
     anyhow::anyhow!(
         "{} shows that the configured recovery key was replaced by {}: set `key` under [recovery] to the present \
-         recovery key, and restart the node",
+         recovery key, and restart the node. Only if that replacement was undone, run `tallyd --reuse-recovery-key`",
         later.file,
         later.recovery_key
     )
