@@ -41,7 +41,9 @@ fn select(config: &Config, store: &dyn Store) -> anyhow::Result<StartupBundle> {
             ),
             Some(_) => {
                 let first = load_active(store)?;
-                warn_if_unused(policy, &stored, first.bundle.digest());
+                // A follower looks for its bundle at every check of its readiness.
+                static WARNED: std::sync::Once = std::sync::Once::new();
+                WARNED.call_once(|| warn_if_unused(policy, &stored, first.bundle.digest()));
                 Ok(first)
             }
             None => pinned(policy),
