@@ -38,7 +38,7 @@ pub enum TakeoverWait {
     #[error(
         "the database has changed, and an owner still serves at {0}: check `url_file` on every replica. To change \
          the database, stop this replica and then all others, and start the last owner first. If that owner is \
-         gone for good, restart this replica"
+         gone, restart this replica with that owner's database in `url_file`, or its commits are lost"
     )]
     Serves(String),
     #[error("the database has changed, and this replica cannot ask the last owner: {0}")]

@@ -66,16 +66,17 @@ pub async fn check_not_former(ctx: &Arc<BackupContext>) -> anyhow::Result<()> {
 pub fn check_is_latest(ctx: &BackupContext, files: &[StoredBackup]) -> anyhow::Result<()> {
     let notes = ctx.old_state.notes();
     let Some(key) = ctx.backups.key_id() else { return Ok(()) };
-    let in_use_at = if notes.recovery_key.is_empty() {
-        // A new store knows no key, so only the files show their order.
-        files.iter().filter(|stored| stored.recovery_key == key).map(|stored| stored.created_at.0).max()
+    let in_use_at = if notes.recovery_key == key.0 {
+        Some(notes.recovery_key_since_ms)
     } else {
-        (notes.recovery_key == key.0).then_some(notes.recovery_key_since_ms)
+        // The store may be new, or older than the configuration. Only the files then show the order of the keys.
+        files.iter().filter(|stored| stored.recovery_key == key).map(|stored| stored.created_at.0).max()
     };
     let Some(in_use_at) = in_use_at else { return Ok(()) };
 
     let is_later = |stored: &&StoredBackup| {
-        stored.label.node == *ctx.name() && stored.recovery_key != key && stored.created_at.0 > in_use_at
+        let is_unknown_key = stored.recovery_key != key && notes.recovery_key != stored.recovery_key.0;
+        is_unknown_key && stored.label.node == *ctx.name() && stored.created_at.0 > in_use_at
     };
     files.iter().find(is_later).map_or(Ok(()), |stored| Err(replaced_key_error(stored)))
 }

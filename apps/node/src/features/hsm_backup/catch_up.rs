@@ -35,7 +35,8 @@ pub(super) fn is_needed(ctx: &HsmBackupContext, own: &OwnBackup) -> anyhow::Resu
     // The restore would encrypt the keys' copies to a key that an old configuration names.
     let is_replaced =
         |key: tally_domain::Digest| key != file.recovery_key && ctx.old_state.notes().recovery_key == key.0;
-    if ctx.backup.backups().key_id().is_some_and(is_replaced) {
+    let is_later = file.created_at.0 > ctx.old_state.notes().recovery_key_since_ms;
+    if is_later && ctx.backup.backups().key_id().is_some_and(is_replaced) {
         return Err(replaced_key_error(file));
     }
     Ok(true)
