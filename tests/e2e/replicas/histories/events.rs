@@ -136,7 +136,14 @@ impl Site {
 
     async fn wait_for_backups_to(&self, file: &str) {
         let key = Some(self.key_id(file));
-        self.cluster.wait_for_backups(0, |report| report.recovery_key == key && report.missing_count == 0).await;
+        // The domain's own keys stay encrypted to the first key until its custodians grant a restore.
+        let needs_grant = |why: &String| why.contains("with a grant for that key");
+        let is_written = |state: &str, why: Option<&String>| state == "backed-up" || why.is_some_and(needs_grant);
+        let written = self.cluster.wait_for_backups(0, |report| {
+            let is_complete = report.items.iter().all(|item| is_written(&item.state, item.why.as_ref()));
+            report.recovery_key == key && report.items.iter().any(|item| item.kind == "domain") && is_complete
+        });
+        written.await;
     }
 
     async fn replace_recovery_key(&mut self) -> Outcome {
