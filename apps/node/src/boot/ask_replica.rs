@@ -22,6 +22,9 @@ const PROTOCOL: &[u8] = b"tally-position/1";
 /// Replicas are in nearby data centres, and a dead one can delay a takeover by this much.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The pause after a failed `accept`. A caller that is already waiting is still answered in time.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(500);
+
 /// Far more than a node has replicas, because clients connect to the same port.
 const CONNECTIONS_MAX: usize = 256;
 
@@ -50,11 +53,23 @@ fn ask(config: &Config, store: &SqliteStore, others: &[String]) -> anyhow::Resul
 
 /// Answers until it is dropped. Returns `None` if it cannot listen.
 pub async fn answer(config: &Config, store: &SqliteStore) -> Option<std::convert::Infallible> {
-    let listener = TcpListener::bind(config.listen).await.ok()?;
-    let callers = stream::poll_fn(|cx| listener.poll_accept(cx).map(Result::ok));
-    let answer = |(caller, _)| async move { _ = timeout(ANSWER_TIMEOUT, answer_one(caller, config, store)).await };
+    let listener = TcpListener::bind(config.listen).await;
+    let listener = listener.inspect_err(|error| tracing::warn!(%error, "cannot answer other replicas")).ok()?;
+    let callers = stream::repeat(()).then(|()| accept(&listener));
+    let answer = |caller| async move { _ = timeout(ANSWER_TIMEOUT, answer_one(caller, config, store)).await };
     callers.for_each_concurrent(CONNECTIONS_MAX, answer).await;
     None
+}
+
+/// Outlasts errors, such as a lack of descriptors, because silence lets a replica with a shorter copy take over.
+async fn accept(listener: &TcpListener) -> TcpStream {
+    loop {
+        match listener.accept().await {
+            Ok((caller, _)) => return caller,
+            Err(error) => tracing::warn!(%error, "cannot accept another replica's question"),
+        }
+        tokio::time::sleep(ACCEPT_PAUSE).await;
+    }
 }
 
 async fn answer_one(caller: TcpStream, config: &Config, store: &SqliteStore) -> Option<()> {
