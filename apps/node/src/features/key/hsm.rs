@@ -13,7 +13,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::{
-    Digest, EditionRule, ExactHsmScheme, HsmKeyRecord, HsmPublicKey, Intent, KekNumber, Material, Reason, Refusal,
+    Digest, EditionRule, ExactHsmScheme, HsmKeyRecord, HsmLevel, HsmPublicKey, Intent, KekNumber, Material, Reason,
+    Refusal,
 };
 use tally_ports::hsm::{HsmError, ObjectId};
 use tally_ports::store::Write;
@@ -42,7 +43,16 @@ pub async fn create(ctx: Arc<KeyContext>, request: Request) -> Result<(HsmKeyEnt
     Ok((entry, rule))
 }
 
-/// Admits the request if the name is free or already belongs to this request's key.
+/// Fails with `HSM_NOT_OFFERED` if this node cannot be the home of any key.
+pub(super) fn check_level(ctx: &KeyContext) -> Result<(), Refusal> {
+    let detail = "this node's HSM only protects shares; choose another home node";
+    match ctx.config.hsm.level {
+        HsmLevel::Full => Ok(()),
+        HsmLevel::Shares => Err(Refusal::new(Reason::HsmNotOffered).with("detail", detail)),
+    }
+}
+
+/// Admits the request if this node can be a home, and the name is free or already belongs to this request's key.
 pub(super) fn admit(ctx: &KeyContext, verified: VerifiedIntent, _: Option<&[u8]>) -> Admitted<CreateHsmKey> {
     let intent = verified.intent();
     let is_from_this_request =
@@ -51,7 +61,8 @@ pub(super) fn admit(ctx: &KeyContext, verified: VerifiedIntent, _: Option<&[u8]>
         && ctx.hsm_keys.get(&intent.key).is_none_or(|entry| is_from_this_request(&entry));
     let conflict =
         (!is_name_free || ctx.retirements.get(&intent.key).is_some()).then(|| Refusal::from(Reason::KeyExists));
-    Ok((admit_create_hsm(verified, conflict, ctx.name(), &ctx.freezes.ledger(), &ctx.bundle(), now())?, CreateHsmKey))
+    let obstacle = check_level(ctx).err().or(conflict);
+    Ok((admit_create_hsm(verified, obstacle, ctx.name(), &ctx.freezes.ledger(), &ctx.bundle(), now())?, CreateHsmKey))
 }
 
 pub(super) struct CreateHsmKey;

@@ -35,6 +35,7 @@ pub async fn prepare(
     target: HsmImportTarget,
 ) -> Result<HsmImportRequest, Refusal> {
     hsm_dry_run(&client, &target, None, ctx.name(), &ctx.bundle(), now())?;
+    hsm::check_level(&ctx)?;
     check_name(&ctx, &target)?;
     one_time_keys::find_or_create(&ctx, &client, &target).await
 }
@@ -47,6 +48,7 @@ pub async fn check(ctx: &KeyContext, client: &ClientId, file: &str) -> Result<v1
     let file = parse(file)?;
     let target = &file.request.target;
     let outcome = hsm_dry_run(client, target, Some(file.params().fingerprint()), ctx.name(), &ctx.bundle(), now())?;
+    hsm::check_level(ctx)?;
     check_name(ctx, target)?;
     ctx.freezes.ledger().check(&target.name)?;
     check_in_hsm(ctx, &file).await?;
@@ -157,7 +159,6 @@ fn parse(file: &str) -> Result<WrappedKeyFile, Refusal> {
 fn hsm_refusal(error: HsmError) -> Refusal {
     match error {
         HsmError::Integrity => invalid("the file does not unwrap to the private key of its public key"),
-        HsmError::Unsupported { .. } => reply::from_hsm_error(&error).with("detail", error.to_string()),
         _ => reply::from_hsm_error(&error),
     }
 }

@@ -66,7 +66,7 @@ pub fn from_hsm_error(error: &HsmError) -> Refusal {
     tracing::error!(%error, "an HSM operation failed");
     match error {
         HsmError::Integrity => Reason::Tampered.into(),
-        HsmError::Unsupported { .. } => Reason::HsmNotOffered.into(),
+        HsmError::Unsupported { .. } => Refusal::new(Reason::HsmNotOffered).with("detail", error.to_string()),
         _ => Reason::Hsm.into(),
     }
 }
