@@ -27,7 +27,7 @@ pub async fn run(client: &Client) -> CommandOutput {
         () if reports().count() < responses.len() || !unreachable_nodes.is_empty() => Exit::Unavailable,
         () => Exit::Done,
     };
-    let (mut text, nodes): (Vec<_>, Vec<_>) = responses
+    let (blocks, nodes): (Vec<_>, Vec<_>) = responses
         .iter()
         .map(|(endpoint, response)| match response {
             Ok(backups) => (status_text(backups), merge(json!({ "endpoint": endpoint, "up": true }), json!(backups))),
@@ -37,7 +37,8 @@ pub async fn run(client: &Client) -> CommandOutput {
             ),
         })
         .unzip();
-    text.insert(0, verdict(reports(), exit));
+    let headlines = std::iter::once(verdict(reports(), exit)).chain(reports().filter_map(not_exportable));
+    let mut text: Vec<_> = headlines.chain(blocks).collect();
     text.extend(
         unreachable_nodes
             .iter()
@@ -75,6 +76,19 @@ fn verdict<'a>(reports: impl Iterator<Item = &'a BackupsInfo>, exit: Exit) -> St
         Exit::Unavailable => "UNHEALTHY: some nodes did not report their backups".into(),
         _ => drills.chain(others).collect::<Vec<_>>().join("\n"),
     }
+}
+
+/// A warning about keys that can never get a backup. They do not count as missing, because no repair would help.
+fn not_exportable(backups: &BackupsInfo) -> Option<String> {
+    let items = backups.items.iter().filter(|item| item.state == "cannot-leave");
+    let names: Vec<_> = items.map(|item| item.name.as_str()).collect();
+    let node = &backups.node;
+    (!names.is_empty()).then(|| {
+        format!(
+            "WARNING: these keys cannot be backed up, and would be lost with the HSM of {node}: {}",
+            names.join(", ")
+        )
+    })
 }
 
 fn status_text(b: &BackupsInfo) -> String {

@@ -1,4 +1,4 @@
-//! The critical findings of a home node that lacks some of its state.
+//! What the status says about a home node that lacks some of its state, or cannot back it up.
 
 use super::HsmBackupContext;
 use super::compare::NEWER_REMEDY;
@@ -40,4 +40,16 @@ pub fn absent_keys(ctx: &HsmBackupContext) -> Vec<Finding> {
         }
     }
     found
+}
+
+/// A warning about keys that can never get a backup. It is not a finding, because the node is healthy.
+pub fn not_exportable(ctx: &HsmBackupContext) -> Option<String> {
+    let inventory = ctx.backup.backups().inventory();
+    let items = inventory.reported.values().flat_map(|(items, _)| items);
+    let count = items.filter(|item| matches!(item.state, BackupItemState::NotExportable { .. })).count();
+    (count > 0).then(|| {
+        format!(
+            "{count} of this HSM's keys cannot be backed up, and would be lost with it; see `tally recovery status`"
+        )
+    })
 }
