@@ -17,12 +17,13 @@ use crate::features::hsm_backup::outcome::Outcome;
 use crate::features::log::checkpoint;
 use crate::node::Node;
 use anyhow::{Context as _, ensure};
+use std::collections::HashSet;
 use std::path::Path;
 use std::sync::Arc;
 use tally_backup_dir::BackupDir;
 use tally_backup_format::{Grant, KEY_FILE_MAX_BYTES, KeyBits, Label, PrivateKey};
 use tally_domain::{Digest, KeyName};
-use tally_ports::hsm::{Hsm, SealingKeyId};
+use tally_ports::hsm::{Hsm, HsmError, SealingKeyId};
 
 /// The file in the data directory that holds the restore request's private key, encrypted by the HSM.
 const REQUEST_FILE: &str = "restore-request.sealed";
@@ -113,12 +114,13 @@ pub async fn restore(
             Err(error) => report.failed.push(error.to_string()),
         }
     }
-    let has_own_backup = files.iter().any(|stored| stored.label.node == *grant_node);
+    let own_files: Vec<_> = files.iter().filter(|stored| stored.label.node == *grant_node).cloned().collect();
     ensure!(
-        has_own_backup,
+        !own_files.is_empty(),
         "{} has no backup of {grant_node}: name that node's backup directory with --restore-from",
         backup_dir.dir().display()
     );
+    hsm_backup::restore::check_level(&node.hsm_backup, &backup_dir, &own_files, &grant)?;
 
     recovery_key::apply_consent(&node.backup, &files).await?;
     recovery_key::check_not_former(&node.backup).await?;
@@ -126,9 +128,9 @@ pub async fn restore(
 
     let context = RestoreContext { node, backup_dir, files, grant };
     shares::restore(&context, &mut report).await;
-    restore_hsm_keys(&context, allow_older, &mut report).await;
+    let failed_in_hsm = restore_hsm_keys(&context, &own_files, allow_older, &mut report).await;
     let node = context.node;
-    for name in loss::unaccepted_keys(&node.hsm_backup)? {
+    for name in loss::unaccepted_keys(&node.hsm_backup)?.into_iter().filter(|name| !failed_in_hsm.contains(name)) {
         report.succeeded.push(format!(
             "key {name}: MISSING; restore a backup that has it. If none does, run `tallyd --accept-loss`"
         ));
@@ -141,19 +143,36 @@ pub async fn restore(
     Ok(report)
 }
 
+/// Returns the keys that the backup has, but that the HSM did not take. They are not lost.
 async fn restore_hsm_keys(
-    RestoreContext { node, backup_dir, files, grant }: &RestoreContext,
+    RestoreContext { node, backup_dir, grant, .. }: &RestoreContext,
+    own_files: &[StoredBackup],
     allow_older: bool,
     report: &mut RestoreReport,
-) {
-    let own_backups: Vec<_> = files.iter().filter(|stored| stored.label.node == *node.name()).cloned().collect();
+) -> HashSet<KeyName> {
+    let mut failed_in_hsm = HashSet::new();
     let record = |name: &KeyName, outcome: anyhow::Result<Outcome>| match outcome {
         Ok(outcome) => report.succeeded.push(format!("key {name}: {outcome}")),
-        Err(error) => report.failed.push(format!("key {name}: {error:#}")),
+        Err(error) => match hsm_remedy(&error) {
+            Some(remedy) => {
+                failed_in_hsm.insert(name.clone());
+                report.failed.push(format!("key {name}: {error:#}. Keep the backup, and {remedy}"));
+            }
+            None => report.failed.push(format!("key {name}: {error:#}")),
+        },
     };
     let outcome =
-        hsm_backup::restore::restore_all(&node.hsm_backup, backup_dir, &own_backups, grant, allow_older, record).await;
+        hsm_backup::restore::restore_all(&node.hsm_backup, backup_dir, own_files, grant, allow_older, record).await;
     report.failed.extend(outcome.err().map(|error| format!("{error:#}")));
+    failed_in_hsm
+}
+
+/// What the operator can do, if the error is the HSM's.
+fn hsm_remedy(error: &anyhow::Error) -> Option<&'static str> {
+    Some(match error.downcast_ref::<HsmError>()? {
+        HsmError::Unsupported { .. } => "enable that in the HSM and its profile, or restore on an HSM that offers it",
+        _ => "restore again after checking the HSM with `tally hsm doctor`",
+    })
 }
 
 /// Lets a stopped node continue without its newer backup and its missing keys. Returns the lines to print.
@@ -189,4 +208,18 @@ async fn request_key(config: &Config, hsm: &dyn Hsm) -> anyhow::Result<PrivateKe
     let advice =
         || format!("the HSM cannot decrypt {}; remove that file and create a new restore request", path.display());
     Ok(PrivateKey::from_pkcs8(&decrypted.with_context(advice)?)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn device_error_is_told_apart_from_a_missing_mechanism_and_from_a_bad_backup() {
+        let remedy = |error: HsmError| hsm_remedy(&anyhow::Error::new(error).context("the standby")).unwrap();
+        let passing = HsmError::Device { operation: "restore_key", code: "CKR_DEVICE_ERROR".into() };
+        assert!(remedy(passing).contains("restore again"));
+        assert!(remedy(HsmError::Unsupported { detail: "RFC 5649".into() }).contains("an HSM that offers it"));
+        assert_eq!(hsm_remedy(&anyhow::anyhow!("a file is damaged")), None);
+    }
 }

@@ -22,7 +22,8 @@ use tally_backup_dir::BackupDir;
 use tally_backup_format::hsm_backup::{self, KeyFile, Machine, Manifest, Reader};
 use tally_backup_format::{BackupKind, Decryptor, RecoveryError};
 use tally_domain::hsm_key::HsmKeyCertificate;
-use tally_domain::{Digest, HsmKeyRecord, KeyName, UnixMillis};
+use tally_domain::{Digest, HsmKeyRecord, HsmLevel, KeyName, UnixMillis};
+use tally_ports::hsm::HsmError;
 use tally_ports::store::hsm_backup::{BackupWrite, SavedFile, VersionImage};
 use tally_ports::store::{HsmKeyRow, StateSyncWrite, Write, WriteBatch};
 
@@ -71,6 +72,36 @@ pub fn check_finished(ctx: &HsmBackupContext) -> anyhow::Result<()> {
     }
 }
 
+/// Refuses a home node's backup on an HSM that only protects shares. Retired and destroyed keys need no HSM. Files that
+/// cannot be read are left for [`restore_all`] to report.
+///
+/// # Errors
+/// An error message for the operator.
+pub fn check_level(
+    ctx: &HsmBackupContext,
+    backup_dir: &BackupDir,
+    files: &[StoredBackup],
+    decryptor: &dyn Decryptor,
+) -> anyhow::Result<()> {
+    if ctx.config.hsm.level == HsmLevel::Full {
+        return Ok(());
+    }
+
+    let find = |digest: Digest| backup_dir.read(&files.iter().find(|stored| stored.digest == digest)?.file).ok();
+    let reader = Reader { find: &find, decryptor };
+    let newest_at = newest_manifest(&ctx.machine(), files);
+    for (name, source) in sources(ctx, backup_dir, files, newest_at).unwrap_or_default() {
+        let (Source::FormerMachine(entry) | Source::PossiblyOutdated(entry)) = source else { continue };
+        let Ok(key) = reader.key(&name, entry.file) else { continue };
+        ensure!(
+            key.image.retired || key.live_keys.is_empty() || ctx.retirements.get(&name).is_some(),
+            "this node's HSM only protects shares, but the backup has the key {name}, which needs the level `full`: \
+             restore it on a machine at that level. Nothing was restored"
+        );
+    }
+    Ok(())
+}
+
 /// Restores each key that the store lacks or has in an older state, and reports each outcome. `allow_older` permits a
 /// backup that may not be the newest.
 ///
@@ -95,6 +126,7 @@ pub async fn restore_all(
     let reader = Reader { find: &find, decryptor };
     let is_given_up = !is_behind && is_given_up(ctx, backup_dir, &own);
     let mut has_caught_up = true;
+    let mut has_hsm_failed = false;
     let in_store: HashSet<_> = ctx.vault_store.tracked_keys()?.into_iter().map(|key| key.name).collect();
     let started: HashMap<_, _> = ctx.vault_store.restores()?.into_iter().map(|row| (row.name.clone(), row)).collect();
     for (name, source) in sources(ctx, backup_dir, files, newest_at)? {
@@ -132,12 +164,14 @@ pub async fn restore_all(
                 restore_key(ctx, &reader, &name, entry, row.map(|row| row.file), allow_older).await
             }
         };
+        has_hsm_failed |= outcome.as_ref().is_err_and(|error| error.is::<HsmError>());
         report(&name, outcome);
     }
+    let alternative = if has_hsm_failed { "" } else { ", or `tallyd --accept-loss` gives it up" };
     ensure!(
         has_caught_up,
-        "the node refuses calls for its KEKs, token domains and HSM keys until a restore brings back the rest, or \
-         `tallyd --accept-loss` gives it up"
+        "the node refuses calls for its KEKs, token domains and HSM keys until a restore brings back the \
+         rest{alternative}"
     );
     if is_behind { catch_up::continue_after(ctx, own.generation).await } else { Ok(()) }
 }
