@@ -328,7 +328,7 @@ async fn run_housekeeping(node: Arc<Node>) {
         if let Err(refusal) = hsm_backup::loss_log::flush(&node.hsm_backup).await {
             tracing::warn!(%refusal, "cannot log an accepted loss");
         }
-        if let Err(refusal) = checkpoint::note(&node.log).await {
+        if let Err(refusal) = checkpoint::recent_note(&node.log).await {
             tracing::warn!(%refusal, "cannot sign an audit log checkpoint");
         }
         node.metrics.count_round(Task::Housekeeping);

@@ -30,7 +30,7 @@ use tally_audit::checkpoint::{Checkpoint, origin};
 use tally_domain::boot::BootCert;
 use tally_domain::dsse::Envelope;
 use tally_domain::restored::Start;
-use tally_domain::{Edition, EditionRule, NodeName, Reason, Refusal, UnixMillis};
+use tally_domain::{Edition, EditionRule, HsmLevel, NodeName, Reason, Refusal, UnixMillis};
 use tally_ports::store::{PeerHead, Write, WriteBatch};
 use tally_proto::v1;
 use tally_signer::fence::{HeartbeatContent, HeartbeatVerdict};
@@ -89,7 +89,7 @@ fn announced_edition() -> Edition {
 /// # Errors
 /// `HSM`, `STORAGE`, `TAMPERED`: there is no checkpoint to show.
 async fn build_heartbeat(ctx: &Arc<HeartbeatContext>, seen_entries: u64) -> Result<v1::Greeting, Refusal> {
-    let (size, checkpoint, sequence) = checkpoint::signed_note_with_sequence(&ctx.log).await?;
+    let (size, checkpoint, sequence) = checkpoint::recent_note(&ctx.log).await?;
     // Build the proof before reading the clock. It may read from the disk, which would look like clock skew.
     let proof = Some(log::proof::proof(ctx, seen_entries, size)?);
     Ok(v1::Greeting {
@@ -104,6 +104,7 @@ async fn build_heartbeat(ctx: &Arc<HeartbeatContext>, seen_entries: u64) -> Resu
         learning: ctx.state_sync.in_progress(),
         earlier: wire::starts_to_proto(&ctx.earlier_starts),
         bans: bans::for_heartbeat(&ctx.bans),
+        hsm_shares_only: ctx.config.hsm.level == HsmLevel::Shares,
     })
 }
 
@@ -301,6 +302,7 @@ async fn check_heartbeat(
         status.edition = Some(heartbeat.edition.max(Edition::One.number()));
         status.bundle_digest = heartbeat.bundle_digest;
         status.bans = bans::parse_reported(&heartbeat.bans);
+        status.hsm_level = Some(if heartbeat.hsm_shares_only { HsmLevel::Shares } else { HsmLevel::Full });
         status.clock_offset_ms = clock_offset_ms;
         status.clock = Some(clock);
     });

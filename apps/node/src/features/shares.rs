@@ -22,10 +22,10 @@ use state::{PeerShares, ShareHealth};
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tally_domain::key::KeyState;
 use tally_domain::share::ShareState;
-use tally_domain::{Epoch, KeyName, NodeName, Refusal};
+use tally_domain::{Epoch, HsmLevel, KeyName, NodeName, Refusal};
 use tally_ports::hsm::HsmError;
 use tally_proto::v1;
 
@@ -81,12 +81,17 @@ pub async fn maintain(ctx: Arc<SharesContext>) {
     loop {
         for entry in signers::active_keys(&ctx) {
             if entry.record.party(ctx.name()).is_some() && ctx.health.is_due(&entry.record.name) {
+                let started = Instant::now();
                 // The decrypted share is dropped immediately.
                 let result = ctx.keys.unseal(&entry.record, ctx.name(), &*ctx.store, &*ctx.hsm).await.map(drop);
                 // A share that was replaced or destroyed during the test is not lost.
                 let is_active = ctx.keys.get(&entry.record.name).is_some_and(|current| current.record == entry.record);
                 if is_active && ctx.retirements.get(&entry.record.name).is_none() {
                     ctx.health.record_test(&entry.record.name, share_state(&result));
+                }
+                // A small device does one thing at a time, and a pass takes minutes. Leave half of its time to signing.
+                if ctx.config.hsm.level == HsmLevel::Shares {
+                    tokio::time::sleep(started.elapsed()).await;
                 }
             }
         }

@@ -8,27 +8,41 @@ use crate::features::log::state::CheckpointState;
 use crate::net::wire::reply;
 use crate::state::disk::commit;
 use crate::telemetry::causes::tampered;
+use std::time::{Duration, Instant};
 use tally_audit::checkpoint::Checkpoint;
 use tally_audit::merkle::{Frontier, leaf_hash};
-use tally_domain::{Reason, Refusal};
+use tally_domain::{HsmLevel, Reason, Refusal};
 use tally_ports::store::{CheckpointRow, Write, WriteBatch};
 
 /// Audit log entries read from the store in one batch.
 const READ_BATCH: u32 = 512;
+
+/// How long routine work reuses a checkpoint at the level `shares`. A device that needs 600 ms for a signature then
+/// spends 6% of its time on them. Peers learn of an entry that no vote follows up to this much later.
+const REUSE_MAX: Duration = Duration::from_secs(10);
 
 /// A signed checkpoint over everything that is in the log now, and the log's size.
 ///
 /// # Errors
 /// `HSM`, `STORAGE`, or `TAMPERED` when the stored frontier cannot be parsed.
 pub async fn note(ctx: &LogContext) -> Result<(u64, String), Refusal> {
-    signed_note_with_sequence(ctx).await.map(|(size, note, _)| (size, note))
+    note_younger_than(ctx, Duration::ZERO).await.map(|(size, note, _)| (size, note))
 }
 
-/// As [`note`], with a sequence number that increases with every checkpoint handed out since startup.
+/// As [`note`], with a sequence number that increases with every checkpoint handed out since startup. At the level
+/// `shares`, it may lack the entries of the last `REUSE_MAX`, but none of an earlier start.
 ///
 /// # Errors
 /// As [`note`].
-pub async fn signed_note_with_sequence(ctx: &LogContext) -> Result<(u64, String, u64), Refusal> {
+pub async fn recent_note(ctx: &LogContext) -> Result<(u64, String, u64), Refusal> {
+    let age_max = match ctx.config.hsm.level {
+        HsmLevel::Full => Duration::ZERO,
+        HsmLevel::Shares => REUSE_MAX,
+    };
+    note_younger_than(ctx, age_max).await
+}
+
+async fn note_younger_than(ctx: &LogContext, age_max: Duration) -> Result<(u64, String, u64), Refusal> {
     let mut guard = ctx.checkpoints.last.lock().await;
     let loaded = match guard.take() {
         Some(last) => last,
@@ -36,7 +50,10 @@ pub async fn signed_note_with_sequence(ctx: &LogContext) -> Result<(u64, String,
     };
     // Put the state back before the next await, so that a caller that disconnects cannot reset the counter.
     let last = guard.insert(loaded);
-    let outcome = advance(last, ctx).await;
+    let outcome = match last.reusable_note(age_max, Instant::now()) {
+        Some(note) => Ok(note),
+        None => advance(last, ctx).await,
+    };
     last.sequence += 1;
     outcome.map(|(size, note)| (size, note, last.sequence))
 }
@@ -75,5 +92,6 @@ async fn advance(last: &mut CheckpointState, ctx: &LogContext) -> Result<(u64, S
     commit(ctx, WriteBatch { writes, log_entries: Vec::new() }).await?;
     last.unsaved_hashes.clear();
     last.note = Some((size, note.clone()));
+    last.signed_at = Some(Instant::now());
     Ok((size, note))
 }
