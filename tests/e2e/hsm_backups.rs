@@ -1,5 +1,6 @@
 //! A home node is lost with its data directory and HSM, and its keys and cards are restored on a new machine.
 
+mod limited_hsm;
 mod old_disk;
 pub mod restore;
 
