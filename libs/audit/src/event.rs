@@ -213,6 +213,7 @@ pub enum EventBody {
         certificate: EpochCertificate,
     },
     /// This node's HSM can no longer decrypt a share that was replaced or never used.
+    /// At the HSM level `shares`, the node has only deleted it from its store.
     EpochErased {
         /// Encoded record of that epoch.
         record: Vec<u8>,
@@ -228,6 +229,7 @@ pub enum EventBody {
         certificate: RetirementCertificate,
     },
     /// This node has erased all of its secret material for a destroyed key.
+    /// At the HSM level `shares`, it has only deleted that from its store.
     KeyErased {
         /// The key.
         key: KeyName,

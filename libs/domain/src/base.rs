@@ -10,6 +10,7 @@ pub mod digest;
 pub mod edition;
 pub mod exact_scheme;
 pub mod freeze_name;
+pub mod hsm_level;
 pub mod ids;
 pub mod network;
 pub mod next_step;

@@ -35,6 +35,7 @@ pub use signing::{balances, evidence, outcome, vote};
 pub use account::{Account, Agent};
 pub use approval::Approval;
 pub use base::exact_scheme::{ExactHsmScheme, ExactPurpose};
+pub use base::hsm_level::HsmLevel;
 pub use base::time::UnixMillis;
 pub use chain::{ChainFamily, ExactNetwork, WalletFormat};
 pub use coded_text::{Coded, Phrase, Text, coded, phrase};

@@ -144,6 +144,8 @@ pub struct HsmStatus {
     pub last_signed_ms_ago: Option<u64>,
     /// Latencies of successful operations, for each operation that has been asked for.
     pub latencies: Vec<Latency>,
+    /// Sentences for the operator, which change no state or exit code.
+    pub warnings: Vec<String>,
     /// The status of the standby HSM, if the node has one.
     pub standby: Option<Box<HsmStatus>>,
 }

@@ -1,6 +1,6 @@
 //! The part of a `boot` entry that identifies the node's software and hardware.
 
-use tally_domain::Digest;
+use tally_domain::{Digest, HsmLevel};
 
 /// The program and the HSM with which a node started. The node reports both itself, so they reveal a wrong installation,
 /// but not a malicious program.
@@ -10,6 +10,8 @@ pub struct BootMachine {
     pub program: Digest,
     /// The serial number of the PKCS#11 token.
     pub hsm_serial: String,
+    /// Always the full level if the bundle's edition is below 5.
+    pub hsm_level: HsmLevel,
     /// Absent if the bundle's edition is below 4, or if the node has no quote command.
     pub quote: Option<BootQuote>,
 }

@@ -262,7 +262,12 @@ impl World {
         let any_envelope = key_of("boot").seal("type", vec![1]);
         let log = |node: NodeName| {
             let hsm_serial = format!("{:.16}", digest("HSM", &node).to_string());
-            let machine = Some(BootMachine { program: Digest::of(b"tallyd"), hsm_serial, quote: None });
+            let machine = Some(BootMachine {
+                program: Digest::of(b"tallyd"),
+                hsm_serial,
+                hsm_level: tally_domain::HsmLevel::Full,
+                quote: None,
+            });
             let file_digest = digest("backup", &node);
             let recovery_key = digest("recovery key", &node);
             let to_sign = self.trial_message();

@@ -4,6 +4,7 @@ use super::fields::parse_digest;
 use crate::event::{BadLogEntry, BootMachine, BootQuote};
 use crate::schema;
 use crate::schema::boot_machine::Quote;
+use tally_domain::HsmLevel;
 
 impl From<&BootMachine> for schema::BootMachine {
     fn from(machine: &BootMachine) -> Self {
@@ -11,7 +12,12 @@ impl From<&BootMachine> for schema::BootMachine {
             BootQuote::Output(output) => Quote::TpmQuote(output),
             BootQuote::Failure(cause) => Quote::TpmQuoteFailure(cause),
         });
-        Self { program_sha256: machine.program.0.to_vec(), hsm_serial: machine.hsm_serial.clone(), quote }
+        Self {
+            program_sha256: machine.program.0.to_vec(),
+            hsm_shares_only: machine.hsm_level == HsmLevel::Shares,
+            hsm_serial: machine.hsm_serial.clone(),
+            quote,
+        }
     }
 }
 
@@ -24,6 +30,11 @@ impl TryFrom<schema::BootMachine> for BootMachine {
             Quote::TpmQuote(output) => BootQuote::Output(output),
             Quote::TpmQuoteFailure(cause) => BootQuote::Failure(cause),
         });
-        Ok(Self { program, hsm_serial: machine.hsm_serial, quote })
+        Ok(Self {
+            program,
+            hsm_level: if machine.hsm_shares_only { HsmLevel::Shares } else { HsmLevel::Full },
+            hsm_serial: machine.hsm_serial,
+            quote,
+        })
     }
 }

@@ -258,5 +258,7 @@ rules! {
         MoreParameterTypes,
         /// A route can declare that its processor ignores idempotency keys, and then refuses `repeats`.
         RoutesWithoutIdempotency,
+        /// A node's HSM can have the level `shares`, which the node logs at each start.
+        SharesLevel,
     }
 }
