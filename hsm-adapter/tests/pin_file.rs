@@ -25,7 +25,8 @@ fn s_4_5_a_pin_file_is_one_line_and_private() {
     assert_eq!(file(dir.path(), b" 12 34 \n", 0o600).unwrap(), b" 12 34 ");
     let is_root = std::os::unix::fs::MetadataExt::uid(&dir.path().metadata().unwrap()) == 0;
     assert_eq!(file(dir.path(), b"1234", 0o440).is_ok(), is_root, "only root hands a file to a group");
-    for mode in [0o460, 0o404, 0o640, 0o604, 0o644, 0o700, 0o200] {
+    assert_eq!(file(dir.path(), b"1234", 0o640).is_ok(), is_root);
+    for mode in [0o460, 0o404, 0o660, 0o604, 0o644, 0o700, 0o200] {
         let message = file(dir.path(), b"1234\n", mode).unwrap_err().to_string();
         assert!(message.contains(&format!("has mode {mode:04o}")) && !message.contains("1234"), "{message}");
     }

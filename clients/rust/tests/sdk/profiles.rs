@@ -27,7 +27,7 @@ fn a_profile_names_its_files_relative_to_itself() {
 #[test]
 fn private_keys_that_others_can_read_are_refused() {
     for name in ["intent.key", "client.key"] {
-        for mode in [0o644, 0o640, 0o604, 0o700, 0o666, 0o4600] {
+        for mode in [0o644, 0o660, 0o604, 0o700, 0o666, 0o4600] {
             let files = valid_files();
             let text = std::fs::read_to_string(files.dir.path().join(name)).unwrap();
             files.write(name, &text, mode);

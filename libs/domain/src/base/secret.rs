@@ -5,7 +5,7 @@ use zeroize::Zeroizing;
 /// Whether a file has the mode and owner of a systemd 254 credential or a Kubernetes secret: owned by root, and
 /// readable by the service's group. PostgreSQL accepts the same for its key file.
 pub fn is_systemd_or_kubernetes_secret(mode: u32, owner: u32) -> bool {
-    mode & 0o7777 == 0o440 && owner == 0
+    matches!(mode & 0o7777, 0o440 | 0o640) && owner == 0
 }
 
 /// A share, PIN or other secret as bytes. Only [`SecretBytes::expose`] reads it, so every use is easy to find.

@@ -43,7 +43,7 @@ mod tests {
         let p256 = format!("p256:{}", "0c".repeat(32));
         assert_eq!(put(&ed, 0o600).unwrap(), SigningKey::ed25519(&[11; 32]).verifying_key());
         assert_eq!(put(&p256, 0o600).unwrap(), SigningKey::p256(&[12; 32]).unwrap().verifying_key());
-        assert!(put(&ed, 0o640).unwrap_err().contains("chmod 0400"));
+        assert!(put(&ed, 0o660).unwrap_err().contains("chmod 0400"));
         for bad in ["", "ed25519:", "rsa:00", &ed.replacen("0b", "", 1), &format!("p256:{}", "00".repeat(32))] {
             assert!(put(bad, 0o600).unwrap_err().contains("one line"), "{bad}");
         }
