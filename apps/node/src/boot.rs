@@ -104,7 +104,7 @@ pub async fn boot(
     if hsm.identity() != roster_entry.identity {
         bail!(
             "the identity key in the HSM is not the one that the roster names for `{}`; check that [hsm] selects \
-             this node's HSM",
+             this node's HSM. If `level` was edited, set it back: replace the node to change its level",
             config.name
         );
     }

@@ -36,7 +36,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use tally_domain::kek::{DESTROY_DELAY_MAX_MS, DESTROY_DELAY_MIN_MS};
 use tally_domain::time::parse_duration;
-use tally_domain::{ClusterId, NodeName};
+use tally_domain::{ClusterId, HsmLevel, NodeName};
 use tally_hsm_adapter::{PinSource, WORKERS_MAX};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
@@ -198,6 +198,17 @@ pub struct Hsm {
     /// The name of the systemd credential that contains the user PIN.
     #[serde(default)]
     pub pin_credential: Option<String>,
+    /// `full` (the default), or `shares` for a small device, which needs edition 5. At that level, the node cannot
+    /// erase old shares or be a home node. To change the level, replace the node.
+    #[serde(default)]
+    pub level: HsmLevel,
+    /// At the level `shares`, the label of the P-256 key pair. The default is `tally-identity`.
+    pub identity_key: Option<String>,
+    /// At the level `shares`, the label of the RSA key pair. The default is `tally-sealing-1`.
+    pub sealing_key: Option<String>,
+    /// Allows keys whose attributes anybody with the PIN can change, as AWS CloudHSM requires. The default is `false`.
+    #[serde(default)]
+    pub modifiable_keys: bool,
     /// The node's standby HSM, which wraps and unwraps while the primary HSM is failing.
     #[serde(default)]
     pub standby: Option<Standby>,
@@ -277,6 +288,9 @@ pub struct Standby {
     /// that kind of HSM.
     #[serde(default)]
     pub profile: Option<PathBuf>,
+    /// Allows modifiable keys in the standby. The default is `false`, whatever the primary HSM's setting is.
+    #[serde(default)]
+    pub modifiable_keys: bool,
     /// Environment variables for the standby's module. By default, it gets those of the primary HSM.
     #[serde(default)]
     pub env: Option<BTreeMap<String, PathBuf>>,
@@ -291,7 +305,24 @@ impl Hsm {
         pin_source("[hsm]", self.pin_file.as_ref(), self.pin_fd, self.pin_credential.as_ref())
     }
 
+    /// Whether either HSM may have modifiable keys.
+    pub fn allows_modifiable_keys(&self) -> bool {
+        self.modifiable_keys || self.standby.as_ref().is_some_and(|standby| standby.modifiable_keys)
+    }
+
+    fn check_level(&self) -> anyhow::Result<()> {
+        match self.level {
+            HsmLevel::Full if self.identity_key.is_some() || self.sealing_key.is_some() => {
+                bail!("[hsm] `identity_key` and `sealing_key` need `level = \"shares\"`")
+            }
+            HsmLevel::Shares if self.standby.is_some() => bail!("a standby needs the full level: remove [hsm.standby]"),
+            HsmLevel::Shares if self.modifiable_keys => bail!("[hsm] `modifiable_keys` needs the full level"),
+            HsmLevel::Full | HsmLevel::Shares => Ok(()),
+        }
+    }
+
     fn check(&self) -> anyhow::Result<()> {
+        self.check_level()?;
         let pin = self.pin()?;
         if !(1..=WORKERS_MAX).contains(&self.workers) {
             bail!("[hsm] `workers` is {}, but an HSM must have 1 to {WORKERS_MAX} workers", self.workers);
@@ -469,12 +500,14 @@ const FILE_EXTENSIONS: [&str; 11] = ["cfg", "conf", "db", "ini", "json", "log", 
 
 /// Whether the value of a module's environment variable is a path. `softhsm2.conf`, `standby/conf` and names of
 /// existing files beside the configuration are paths. Values such as `1`, `Y` and `all`, which nShield HSMs use, are
-/// not, nor is a host's address or name, with or without a scheme.
+/// not, nor is a host's address or name, with or without a scheme, nor an address such as `device:/dev/tpmrm0`.
 fn is_path(base: &Path, value: &Path) -> bool {
     let text = value.to_string_lossy();
     let has_file_extension =
         || value.extension().is_some_and(|e| FILE_EXTENSIONS.iter().any(|known| e.eq_ignore_ascii_case(known)));
-    !text.contains("://") && (text.contains('/') || has_file_extension() || base.join(value).exists())
+    let has_scheme = text.split('/').next().is_some_and(|first| first.contains(':'));
+    let looks_like_path = !has_scheme && (text.contains('/') || has_file_extension());
+    !text.contains("://") && (looks_like_path || base.join(value).exists())
 }
 
 #[cfg(test)]

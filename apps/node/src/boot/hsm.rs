@@ -6,8 +6,9 @@ use anyhow::Context as _;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use tally_domain::HsmLevel;
 use tally_domain::dsse::VerifyingKey;
-use tally_hsm_adapter::{HsmPair, PinSource, Pkcs11Hsm, Profile, RemoteConfig, RemoteHsm, Role};
+use tally_hsm_adapter::{HsmPair, Level, PinSource, Pkcs11Hsm, Profile, RemoteConfig, RemoteHsm, Role};
 use tally_ports::hsm::{Hsm, HsmError, SealingKeyId};
 
 /// Creates the identity key in the HSM if there is none, and returns its public key. If there are two HSMs, pairs them.
@@ -60,6 +61,7 @@ struct HsmSettings<'a> {
     serial: &'a str,
     pin: PinSource,
     profile: Option<Profile>,
+    modifiable_keys: bool,
 }
 
 fn hsm_settings(config: &Config) -> anyhow::Result<(HsmSettings<'_>, Option<HsmSettings<'_>>)> {
@@ -72,6 +74,7 @@ fn hsm_settings(config: &Config) -> anyhow::Result<(HsmSettings<'_>, Option<HsmS
         serial: &hsm.token_serial,
         pin: hsm.pin()?,
         profile: profile(hsm.profile.as_deref())?,
+        modifiable_keys: hsm.modifiable_keys,
     };
     let env = &hsm.env;
     let Some(hsm) = &hsm.standby else { return Ok((primary, None)) };
@@ -83,6 +86,7 @@ fn hsm_settings(config: &Config) -> anyhow::Result<(HsmSettings<'_>, Option<HsmS
         serial: &hsm.token_serial,
         pin: hsm.pin()?,
         profile: profile(hsm.profile.as_deref())?,
+        modifiable_keys: hsm.modifiable_keys,
     };
     Ok((primary, Some(standby)))
 }
@@ -101,6 +105,8 @@ impl HsmSettings<'_> {
             recoverable: self.config.recovery.is_some(),
             mode: mode(self.config),
             profile: self.profile,
+            level: level(self.config),
+            modifiable_keys: self.modifiable_keys,
         })
     }
 
@@ -119,9 +125,21 @@ impl HsmSettings<'_> {
             recoverable: self.config.recovery.is_some(),
             mode: mode(self.config),
             profile: self.profile,
+            level: level(self.config),
+            modifiable_keys: self.modifiable_keys,
             log_level: self.config.log.level.clone(),
             log_json: self.config.log.format == LogFormat::Json,
         })
+    }
+}
+
+fn level(config: &Config) -> Level {
+    match config.hsm.level {
+        HsmLevel::Full => Level::Full,
+        HsmLevel::Shares => Level::Shares {
+            identity_key: config.hsm.identity_key.as_deref().unwrap_or(tally_hsm_adapter::IDENTITY_KEY_DEFAULT).into(),
+            sealing_key: config.hsm.sealing_key.as_deref().unwrap_or(tally_hsm_adapter::SEALING_KEY_DEFAULT).into(),
+        },
     }
 }
 

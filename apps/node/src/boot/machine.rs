@@ -30,7 +30,7 @@ pub async fn describe(
     }
     let program = tokio::task::spawn_blocking(program_digest).await??;
     let quote = quote::take(config, bundle.edition(), boot_cert).await;
-    let machine = BootMachine { program, hsm_serial: hsm.status().await.serial, quote };
+    let machine = BootMachine { program, hsm_serial: hsm.status().await.serial, hsm_level: config.hsm.level, quote };
     tracing::info!(program_sha256 = %machine.program, hsm_serial = machine.hsm_serial, "starting");
     Ok(Some(machine))
 }

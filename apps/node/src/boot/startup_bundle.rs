@@ -6,9 +6,9 @@ use crate::clock::now;
 use crate::config::{Config, Mode, Policy};
 use anyhow::{Context as _, bail};
 use std::io::Read as _;
-use tally_domain::Digest;
 use tally_domain::activation::BundleName;
 use tally_domain::roster::RosterNode;
+use tally_domain::{Digest, EditionRule, HsmLevel};
 use tally_policy::{BUNDLE_MAX_BYTES, Bundle, SignedBundle, Trust, check_bundle_size};
 use tally_ports::store::{BundleRow, BundleWrite, Store, Write};
 
@@ -104,7 +104,7 @@ pub fn own_roster_node<'a>(config: &Config, bundle: &'a Bundle) -> anyhow::Resul
     })
 }
 
-/// Checks that the bundle is for this node's cluster.
+/// Checks that the bundle is for this node's cluster, and that the cluster's edition allows the node's HSM level.
 ///
 /// # Errors
 /// An error message for the operator.
@@ -116,6 +116,9 @@ pub fn check_cluster(config: &Config, bundle: &Bundle) -> anyhow::Result<()> {
             "the roster is for cluster `{bundle_cluster}`, the configuration for `{configured_cluster}`: correct \
              `cluster`, or use the bundle of that cluster"
         );
+    }
+    if config.hsm.level == HsmLevel::Shares && bundle.edition().lacks(EditionRule::SharesLevel) {
+        bail!("[hsm] `level` is \"shares\", and this level needs edition 5: raise `edition` in bundle.toml first");
     }
     Ok(())
 }

@@ -155,6 +155,29 @@ fn every_key_of_every_release_is_read_and_has_the_default_that_it_had() {
 }
 
 #[test]
+fn module_environment_keeps_device_addresses() {
+    let read = |value: &str| load("", &format!("pin_fd = 7\nenv = {{ A = {value:?} }}")).unwrap().hsm.env["A"].clone();
+    for address in ["device:/dev/tpmrm0", "unix:path=/x", "swtpm:path=run/tpm.db"] {
+        assert_eq!(read(address), Path::new(address));
+    }
+    assert!(read("./a:b").is_absolute() && read("logs/12:00").is_absolute());
+}
+
+#[test]
+fn settings_of_the_other_level_are_refused() {
+    let shares = "pin_fd = 7\nlevel = \"shares\"";
+    assert_eq!(load("", shares).unwrap().hsm.level, HsmLevel::Shares);
+    for (hsm, message) in [
+        (format!("{shares}\n[hsm.standby]\n{HSM_FIELDS}pin_fd = 8"), "a standby needs the full level"),
+        (format!("{shares}\nmodifiable_keys = true"), "needs the full level"),
+        ("pin_fd = 7\nidentity_key = \"a\"".into(), "need `level"),
+        ("pin_fd = 7\nsealing_key = \"a\"".into(), "need `level"),
+    ] {
+        assert!(load("", &hsm).unwrap_err().contains(message), "{hsm}");
+    }
+}
+
+#[test]
 fn module_environment_value_is_made_absolute_only_if_it_is_a_path() {
     let env = "pin_fd = 7\nenv = { A = \"1\", B = \"softhsm2.conf\", C = \"standby/conf\", D = \"/etc/d\", E = \"https://hsm.example\" }";
     let config = load("", env).unwrap();

@@ -26,7 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::roster::{Roster, RosterNode};
-use tally_domain::{Incarnation, KeyName, NodeName, Reason, Refusal, UnixMillis};
+use tally_domain::{HsmLevel, Incarnation, KeyName, NodeName, Reason, Refusal, UnixMillis};
 use tally_ports::store::{Store, StoreError};
 use tally_proto::v1::peer_service_client::PeerServiceClient;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -88,6 +88,8 @@ pub struct PeerStatus {
     pub incarnation: Option<Incarnation>,
     /// The newest bundle edition that the peer supports, or `None` before its first heartbeat.
     pub edition: Option<u32>,
+    /// The level of its HSM, or `None` before its first heartbeat.
+    pub hsm_level: Option<HsmLevel>,
     /// Digest of its bundle.
     pub bundle_digest: Vec<u8>,
     /// Its clock minus ours, at its last heartbeat.

@@ -123,6 +123,7 @@ pub fn hsm_to_proto(s: HsmStatus) -> v1::HsmStatus {
         isolation: s.isolation.to_string(),
         process: s.process,
         restarts: s.restarts,
+        warnings: s.warnings,
         standby: s.standby.map(|other| Box::new(hsm_to_proto(*other))),
     }
 }

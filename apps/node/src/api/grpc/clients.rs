@@ -22,7 +22,9 @@ use std::sync::Arc;
 use tally_chains::Wallet;
 use tally_domain::key::KeyCertificate;
 use tally_domain::key::end::KeyRetirement;
-use tally_domain::{DerivationPath, KeyName, NodeName, Quorum, Reason, Refusal, Tenant, UnixMillis};
+use tally_domain::{
+    DerivationPath, EditionRule, HsmLevel, KeyName, NodeName, Quorum, Reason, Refusal, Tenant, UnixMillis,
+};
 use tally_proto::v1;
 use tally_proto::v1::key_service_server::{KeyService, KeyServiceServer};
 use tally_proto::v1::node_service_server::{NodeService, NodeServiceServer};
@@ -372,6 +374,8 @@ async fn node_status(node: &Arc<Node>, visibility: &Visibility) -> v1::GetStatus
         health: Some(health::to_proto(node, visibility)),
         program_sha256: node.program.map(|digest| digest.0.to_vec()).unwrap_or_default(),
         has_tpm_quote: matches!(node.quote, Some(tally_audit::event::BootQuote::Output(_))),
+        hsm_level: node.config.hsm.level.as_str().into(),
+        hsm_modifiable_keys: node.config.hsm.allows_modifiable_keys(),
     }
 }
 
@@ -453,6 +457,7 @@ fn find_hsm_key(node: &Node, visibility: &Visibility, name: &str) -> Option<HsmK
 pub fn peers(node: &Node) -> Vec<v1::Peer> {
     let bundle = node.bundle();
     let others = bundle.roster().nodes.iter().filter(|n| n.name != *node.name());
+    let only_level = bundle.edition().lacks(EditionRule::SharesLevel).then_some(HsmLevel::Full);
     others
         .map(|n| {
             let peer_status = node.peers.status(&n.name);
@@ -469,6 +474,7 @@ pub fn peers(node: &Node) -> Vec<v1::Peer> {
                 role: n.role.as_str().into(),
                 clock_known: peer_status.incarnation.is_some(),
                 last_heard_ms: peer_status.last_seen.map_or(0, |at| at.0),
+                hsm_level: peer_status.hsm_level.or(only_level).map_or("", HsmLevel::as_str).into(),
             }
         })
         .collect()

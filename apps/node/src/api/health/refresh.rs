@@ -1,7 +1,7 @@
 //! Brings the node's knowledge up to date before a report, so that routine work that is about to finish raises no
 //! alarm. Every wait ends before a client's timeout of five seconds, and the report then shows the last known state.
 
-use crate::features::{backup, heartbeat, shares, state_sync};
+use crate::features::{backup, heartbeat, hsm_backup, shares, state_sync};
 use crate::node::Node;
 use futures_util::future::join_all;
 use std::sync::Arc;
@@ -45,7 +45,10 @@ pub async fn hsm(node: &Node) -> Option<HsmStatus> {
     let works = |status: &HsmStatus| status.fault.is_none();
     let standby = status.as_ref().and_then(|status| status.standby.as_deref());
     node.health.measurements().hsm = hsm_down(node.name(), status.as_ref().is_some_and(works), standby.map(works));
-    status
+
+    let mut status = status?;
+    status.warnings.extend(hsm_backup::health::not_exportable(&node.hsm_backup));
+    Some(status)
 }
 
 /// Reads values from the store into the measurements, unless the disk does not respond.

@@ -5,7 +5,7 @@
 use crate::features::bundle::BundleContext;
 use std::collections::BTreeSet;
 use tally_domain::activation::is_quorum;
-use tally_domain::{Edition, EditionRule, NodeName, Reason, Refusal};
+use tally_domain::{Edition, EditionRule, HsmLevel, NodeName, Reason, Refusal};
 use tally_policy::Bundle;
 
 /// Refuses a bundle of a newer edition than the active one while a node of the roster cannot read it, or has not
@@ -14,6 +14,10 @@ use tally_policy::Bundle;
 /// # Errors
 /// `BUNDLE_EDITION`, which names the nodes.
 pub fn check(ctx: &BundleContext, active: &Bundle, next: Edition, gone: &BTreeSet<NodeName>) -> Result<(), Refusal> {
+    if active.edition().has(EditionRule::SharesLevel) && next.lacks(EditionRule::SharesLevel) {
+        let mut remaining = active.roster().nodes.iter().filter(|node| !gone.contains(&node.name));
+        return remaining.try_for_each(|node| check_full_level(ctx, &node.name));
+    }
     if next <= active.edition() {
         return Ok(());
     }
@@ -53,6 +57,17 @@ fn newer<'a>(reported: impl Iterator<Item = (&'a NodeName, Option<u32>)>) -> BTr
         .filter(|(_, supported)| !EditionRule::RevocationsAreImmediate.is_missing_at(*supported))
         .map(|(name, _)| name.clone())
         .collect()
+}
+
+/// A node at the HSM level `shares` could not start again under an edition without that level.
+fn check_full_level(ctx: &BundleContext, node: &NodeName) -> Result<(), Refusal> {
+    let level = if node == ctx.name() { Some(ctx.config.hsm.level) } else { ctx.peers.status(node).hsm_level };
+    let detail = match level {
+        Some(HsmLevel::Full) => return Ok(()),
+        Some(HsmLevel::Shares) => format!("{node} has the HSM level `shares`, which needs edition 5; replace it first"),
+        None => format!("{node} has not reported its HSM level, which may need edition 5"),
+    };
+    Err(Refusal::new(Reason::BundleEdition).with("detail", detail))
 }
 
 fn refusal<'a>(edition: Edition, reported: impl Iterator<Item = (&'a NodeName, Option<u32>)>) -> Option<Refusal> {
