@@ -26,6 +26,7 @@ mod event;
 mod freezes;
 mod home_limits;
 mod hsm_keys;
+mod hsm_level;
 mod id_reuse;
 mod keks;
 mod limits;

@@ -5,13 +5,13 @@ use super::context::Context;
 use super::machines::MachineId;
 use super::state::{List, StateError, Tag, codec};
 use super::walk::Walk;
-use super::warning::Warning;
+use super::warning::{Warning, WarningKind};
 use std::rc::Rc;
 use tally_audit::event::BootQuote;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::key::end::RetirementState;
 use tally_domain::roster::Roster;
-use tally_domain::{Approval, Digest, Incarnation, KeyName, NodeName, Reason, RequestId, Tenant, UnixMillis};
+use tally_domain::{Approval, Digest, HsmLevel, Incarnation, KeyName, NodeName, Reason, RequestId, Tenant, UnixMillis};
 
 pub(super) const PERMITS: List<MachineId, PermitLine> = List::new(Tag::PermitLines);
 pub(super) const REFUSALS: List<MachineId, RefusalLine> = List::new(Tag::RefusalLines);
@@ -105,6 +105,12 @@ impl<'a> Verified<'a> {
     /// The starts of the node.
     pub fn starts(&self, log: &Summary) -> impl Iterator<Item = StartLine> {
         STARTS.items(&self.cx.db, log.id)
+    }
+
+    /// The lowest HSM level at which the node has started.
+    pub fn hsm_level(&self, log: &Summary) -> HsmLevel {
+        let cannot_erase = WARNINGS.items(&self.cx.db, log.id).any(|warning| warning.kind == WarningKind::CannotErase);
+        if cannot_erase { HsmLevel::Shares } else { HsmLevel::Full }
     }
 
     /// The warnings about the log itself, followed by those from its comparison with other logs.

@@ -43,7 +43,7 @@ use tally_audit::event::{Event, EventBody};
 use tally_audit::merkle::Frontier;
 use tally_domain::boot::BootCert;
 use tally_domain::dsse::{Envelope, VerifyingKey, content_digest};
-use tally_domain::{ApproverName, Digest, Incarnation, NodeName, UnixMillis};
+use tally_domain::{ApproverName, Digest, HsmLevel, Incarnation, NodeName, UnixMillis};
 
 /// Tolerance for out-of-order timestamps. An entry is timestamped when its write batch is built, but ordered by when
 /// the batch became durable, so concurrent batches may appear in either order. A disk write takes less than this, or
@@ -220,6 +220,9 @@ impl<'a> Walk<'a> {
                 quote: machine.as_ref().and_then(|machine| machine.quote.clone()),
             };
             STARTS.push(&self.cx.db, &self.id, &start);
+            if machine.as_ref().is_some_and(|machine| machine.hsm_level == HsmLevel::Shares) {
+                self.warn(WarningKind::CannotErase);
+            }
         } else if self.state.incarnation != Some(event.incarnation) {
             self.add_finding(Problem::NotBooted { claimed: event.incarnation });
         } else if event.time.plus(TIMESTAMP_REORDER_MS) < self.state.time {

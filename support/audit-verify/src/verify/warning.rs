@@ -3,7 +3,7 @@
 use super::state::codec;
 use std::fmt;
 use tally_domain::time::format_duration;
-use tally_domain::{Attempt, Digest, KekNumber, KeyName, NodeName, RequestId, UnixMillis};
+use tally_domain::{Attempt, Digest, HsmLevel, KekNumber, KeyName, NodeName, RequestId, UnixMillis};
 
 /// Something that is allowed but worth a look, and where.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,6 +62,9 @@ pub enum WarningKind {
         /// The policy's digest.
         bundle: Digest,
     },
+    /// The node started at the HSM level `shares`, so the erasures in its log are only deletions from its store.
+    #[error("the node started at the HSM level shares, and {}", HsmLevel::CANNOT_ERASE)]
+    CannotErase,
     /// The node's clock went back.
     #[error("the node's clock went back by {}", format_duration(*.ms))]
     ClockWentBack {
@@ -275,4 +278,5 @@ codec!(enum WarningKind {
     20 KekChangedByRestore { kek, number },
     21 KeyLost { accepted_at, key },
     22 ChangesLost { accepted_at, store_generation },
+    23 CannotErase {},
 });

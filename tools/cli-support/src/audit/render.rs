@@ -9,8 +9,8 @@ use std::io::{self, Write};
 use tally_archive_tools::export::ExportRecord;
 use tally_audit_verify::verify::{ApprovalLine, Counts, PermitLine, RefusalLine, RetirementLine, Summary, Verified};
 use tally_client::Exit;
-use tally_domain::Approval;
 use tally_domain::approval::Verdict;
+use tally_domain::{Approval, HsmLevel};
 
 /// Formats the totals of one log, such as `5 entries, 3 intents, 2 permits`.
 pub fn counts(log: &Summary) -> String {
@@ -74,6 +74,9 @@ fn write_text(
     if let Some(warning) = export_records::warning(record) {
         line("warning", warning)?;
     }
+    if verified.hsm_level(log) == HsmLevel::Shares {
+        line("HSM level", format!("shares; even for a destroyed key, {} {}", log.node, HsmLevel::CANNOT_ERASE))?;
+    }
     for RetirementLine { time, key, state, request_id, .. } in verified.retirements(log) {
         line(state.as_str(), format!("{key} at {}, request {request_id}", utc(time)))?;
     }
@@ -136,6 +139,7 @@ impl Serialize for LogJson<'_, '_> {
         map.serialize_entry("entries", &log.entries)?;
         map.serialize_entry("root", &log.root.to_string())?;
         map.serialize_entry("former", &log.is_former_machine)?;
+        map.serialize_entry("hsm_level", &verified.hsm_level(log))?;
         map.serialize_entry("exported_ms", &record.time.map(|time| time.0))?;
         map.serialize_entry("export_incomplete", &record.is_incomplete)?;
         map.serialize_entry("approvals", &Array(|| verified.approvals(log).map(approval_json)))?;
