@@ -41,7 +41,7 @@ type KeySpec struct {
 	Purpose Purpose
 	// Threshold is the number of nodes that are needed to sign. Every signer node gets a share.
 	Threshold int
-	// HSM creates the key in the HSM of the node Home, by default the first node that responds.
+	// HSM creates the key in the HSM of the node Home, by default the first responding node with a full HSM.
 	HSM  bool
 	Home string
 }
@@ -103,7 +103,7 @@ func (c *Client) keySpecBody(ctx context.Context, spec KeySpec) (contract.Fields
 		return nil, err
 	}
 	if spec.HSM {
-		home := cmp.Or(spec.Home, status.Text("node"))
+		home := cmp.Or(spec.Home, defaultHome(status))
 		content := contract.Encode("HsmKeySpecBody",
 			contract.Fields{"scheme": hsmSchemes[spec.Scheme], "purpose": purpose, "home": home})
 		if purpose == purposeJWT {
@@ -123,6 +123,18 @@ func (c *Client) keySpecBody(ctx context.Context, spec KeySpec) (contract.Fields
 	content := contract.Encode("KeySpecBody",
 		contract.Fields{"scheme": thresholdSchemes[spec.Scheme], "t": spec.Threshold, "n": signers, "purpose": purpose})
 	return contract.Fields{"action": actionCreateKey, "kind": kindKeySpec, "purpose": purpose, "content": content}, nil
+}
+
+// defaultHome skips a node whose HSM only protects shares. If there is no other, that node's refusal says why.
+func defaultHome(status contract.Message) string {
+	if status.Text("hsm_level") == "shares" {
+		for _, peer := range status.Messages("peers") {
+			if peer.Bool("reachable") && peer.Text("role") == "signer" && peer.Text("hsm_level") == "full" {
+				return peer.Text("node")
+			}
+		}
+	}
+	return status.Text("node")
 }
 
 // GetKey describes a key.

@@ -53,7 +53,7 @@ pub enum Domain {
 pub struct Create {
     /// The name of the new token domain. It must differ from the name of every key.
     name: DomainName,
-    /// The home node, whose HSM holds the domain's keys. Defaults to the first node that responds.
+    /// The home node, whose HSM holds the domain's keys. Defaults to the first responding node with a full HSM.
     #[arg(long, value_name = "NODE")]
     home: Option<NodeName>,
     /// The format of card tokens.
@@ -187,7 +187,7 @@ impl Create {
     async fn run(self, client: &Client, store: &IntentStore) -> anyhow::Result<CommandOutput> {
         let home = match self.home {
             Some(home) => home,
-            None => client.node().await?.node,
+            None => client.default_home().await?,
         };
         let storage = match (self.mode.as_str(), self.uses) {
             ("one-way", None) => Reversibility::OneWay,

@@ -1,6 +1,7 @@
 //! `tally hsm`: commands for the nodes' HSMs, and for testing an HSM before a node uses it.
 
 pub mod doctor;
+pub mod notes;
 mod replicate;
 mod status;
 

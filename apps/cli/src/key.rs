@@ -4,6 +4,7 @@ mod addresses;
 mod ceremony;
 mod create;
 mod csr;
+mod erasure;
 mod hsm_import;
 mod import;
 mod public;

@@ -11,7 +11,7 @@ mod replicas;
 pub mod signers;
 mod sinks;
 mod state_sync;
-mod survey;
+pub mod survey;
 mod suspicion;
 mod work;
 
@@ -96,7 +96,11 @@ fn render(survey: &Survey<'_>, verbose: bool) -> CommandOutput {
         if has_quote == Some(true) {
             text.push(field("TPM", "started with a quote, which only an audit checks"));
         }
-        let more = json!({ "health": health, "program_sha256": program, "has_tpm_quote": has_quote });
+        let mut more = json!({ "health": health, "program_sha256": program, "has_tpm_quote": has_quote });
+        if let Some(notes) = response.as_ref().ok().and_then(|node| survey.hsm_notes.get(&node.node)) {
+            text.extend(notes.lines());
+            more = merge(more, json!(notes));
+        }
         nodes.push(merge(to_json(endpoint, response), more));
     }
     if is_skewed(local_offset_ms) {

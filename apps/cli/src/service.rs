@@ -55,7 +55,7 @@ pub struct Add {
     /// For jwt and artifacts: the scheme of the new key, as for `tally key create`. Defaults to ecdsa-p256.
     #[arg(long, conflicts_with = "key")]
     scheme: Option<String>,
-    /// The home node of the new HSM key, KEK or token domain. Defaults to the first node that responds.
+    /// The home node of the new HSM key, KEK or token domain. Defaults to the first responding node with a full HSM.
     #[arg(long, value_name = "NODE", conflicts_with = "key")]
     home: Option<NodeName>,
     /// Check the options and show the rule, without creating or writing anything.

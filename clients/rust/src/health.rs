@@ -4,9 +4,10 @@ use crate::client::Client;
 use crate::error::ClientError;
 use crate::response::{self, BadField, NodeInfo};
 use crate::timeouts::READ;
-use tally_domain::Digest;
-use tally_domain::UnixMillis;
+use std::collections::BTreeMap;
 use tally_domain::health::{Finding, FindingKind, Severity};
+use tally_domain::roster::NodeRole;
+use tally_domain::{Digest, HsmLevel, NodeName, UnixMillis};
 use tally_proto::v1;
 use tally_proto::v1::node_service_client::NodeServiceClient;
 
@@ -22,6 +23,12 @@ pub struct NodeStatus {
     pub program_sha256: Option<Digest>,
     /// Whether it logged a TPM quote at its start. Only an audit checks the quote.
     pub has_tpm_quote: bool,
+    /// The HSM levels of the node and its peers. A node whose level is unknown is absent.
+    pub hsm_levels: BTreeMap<NodeName, HsmLevel>,
+    /// Whether its operator allows modifiable keys in its HSM or its standby.
+    pub hsm_modifiable_keys: bool,
+    /// Warnings about its HSMs, which do not affect its health. Reported only to a client that can see all tenants.
+    pub hsm_warnings: Vec<String>,
 }
 
 /// A node's evaluation of its health.
@@ -57,6 +64,19 @@ impl Client {
         let send = |c, r: v1::GetStatusRequest| async move { NodeServiceClient::new(c).get_status(r).await };
         self.call(READ, v1::GetStatusRequest {}, send, node_status).await
     }
+
+    /// Chooses a home node: the first node that responds or, if its HSM only protects shares, the first signer with a
+    /// full HSM that it reaches. Without one, it returns the responding node, whose refusal explains the problem.
+    ///
+    /// # Errors
+    /// [`ClientError`].
+    pub async fn default_home(&self) -> Result<NodeName, ClientError> {
+        let NodeStatus { info, hsm_levels, .. } = self.node_status().await?;
+        let signers = info.peers.iter().filter(|peer| peer.reachable && peer.role == NodeRole::Signer);
+        let mut candidates = std::iter::once(&info.node).chain(signers.map(|peer| &peer.node));
+        let home = candidates.find(|node| hsm_levels.get(*node) == Some(&HsmLevel::Full));
+        Ok(home.unwrap_or(&info.node).clone())
+    }
 }
 
 fn node_status(mut status: v1::GetStatusResponse) -> Result<NodeStatus, BadField> {
@@ -69,7 +89,24 @@ fn node_status(mut status: v1::GetStatusResponse) -> Result<NodeStatus, BadField
         });
     let program_sha256 = Digest::from_slice(&status.program_sha256);
     let has_tpm_quote = status.has_tpm_quote;
-    Ok(NodeStatus { info: response::node(status)?, health, program_sha256, has_tpm_quote })
+    let hsm_levels = hsm_levels(&status);
+    let hsm_modifiable_keys = status.hsm_modifiable_keys;
+    let hsm_warnings = status.hsm.as_ref().map(hsm_warnings).unwrap_or_default();
+    let info = response::node(status)?;
+    Ok(NodeStatus { info, health, program_sha256, has_tpm_quote, hsm_levels, hsm_modifiable_keys, hsm_warnings })
+}
+
+fn hsm_levels(status: &v1::GetStatusResponse) -> BTreeMap<NodeName, HsmLevel> {
+    // A node that reports no level of its own is too old for the edition that any other level needs.
+    let parse = |level: &str| if status.hsm_level.is_empty() { Some(HsmLevel::Full) } else { level.parse().ok() };
+    let peers = status.peers.iter().map(|peer| (&peer.node, &peer.hsm_level));
+    let nodes = peers.chain([(&status.node, &status.hsm_level)]);
+    nodes.filter_map(|(node, level)| NodeName::parse(node).ok().zip(parse(level))).collect()
+}
+
+fn hsm_warnings(hsm: &v1::HsmStatus) -> Vec<String> {
+    let of_standby = hsm.standby.iter().flat_map(|standby| &standby.warnings);
+    hsm.warnings.iter().cloned().chain(of_standby.map(|warning| format!("standby: {warning}"))).collect()
 }
 
 fn finding(reported: &v1::HealthFinding) -> Finding {

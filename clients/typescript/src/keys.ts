@@ -42,7 +42,7 @@ export interface ThresholdKeySpec {
   hsm?: false;
 }
 
-/** A key in the HSM of the node `home`, which defaults to the first node that responds. */
+/** A key in the HSM of the node `home`, which defaults to the first responding node with a full HSM. */
 export interface HsmKeySpec {
   scheme: keyof typeof HSM_SCHEMES;
   purpose: keyof typeof HSM_PURPOSES;
@@ -102,11 +102,18 @@ function numberOf(what: string, numbers: Record<string, number>, name: string): 
 
 const status = (nodes: Nodes, key: string) => nodes.call(key, (service, call) => service.getStatus({}, call), CALL_MS);
 
+/** Skips a node whose HSM only protects shares. If there is no other, that node's refusal says why. */
+async function defaultHome(nodes: Nodes, key: string): Promise<string> {
+  const { node, hsmLevel, peers } = await status(nodes, key);
+  if (hsmLevel !== "shares") return node;
+  return peers.find((peer) => peer.reachable && peer.role === "signer" && peer.hsmLevel === "full")?.node ?? node;
+}
+
 async function hsmFields(nodes: Nodes, key: string, spec: HsmKeySpec): Promise<IntentFields> {
   if ("threshold" in spec && spec.threshold !== undefined) throw new UsageError("an HSM key has no `threshold`");
   const scheme = numberOf("scheme of an HSM key", HSM_SCHEMES, spec.scheme);
   const purpose = numberOf("purpose of an HSM key", HSM_PURPOSES, spec.purpose);
-  const home = spec.home ?? (await status(nodes, key)).node;
+  const home = spec.home ?? (await defaultHome(nodes, key));
   const content = toBinary(HsmKeySpecBodySchema, create(HsmKeySpecBodySchema, { scheme, purpose, home }));
   const category = spec.purpose === "jwt" ? KeyPurpose.MESSAGE : purpose;
   return { action: IntentAction.CREATE_HSM_KEY, key, kind: IntentKind.HSM_KEY_SPEC, content, purpose: category };

@@ -4,9 +4,9 @@
 //! that an HSM works. The circuit breaker opens after repeated device failures, and operations then fail immediately.
 
 use crate::node::last_signed;
-use futures_util::future::join_all;
+use crate::node::survey::Survey;
 use serde_json::{Value, json};
-use tally_cli_support::output::{CommandOutput, field};
+use tally_cli_support::output::{CommandOutput, field, merge};
 use tally_client::{Client, ClientError, Exit, HsmInfo, NodeInfo};
 
 /// The node's identity key is in the primary HSM. The standby's canary key carries no authority, and only shows that
@@ -14,13 +14,21 @@ use tally_client::{Client, ClientError, Exit, HsmInfo, NodeInfo};
 const STANDBY_CANARY: &str = "the standby's test key (not the identity key)";
 
 pub async fn run(client: &Client) -> anyhow::Result<CommandOutput> {
-    let clients = client.endpoints().enumerate().filter_map(|(i, endpoint)| Some((endpoint, client.only(i)?)));
-    let responses =
-        join_all(clients.map(async |(endpoint, node_client)| (endpoint, node_client.once().node().await))).await;
+    let Survey { responses, hsm_notes, .. } = Survey::take(client, |client, i| Some(client.only(i)?.once())).await;
     let healthy = responses.iter().all(|(_, response)| response.as_ref().is_ok_and(|node| node.hsm.error.is_none()));
     let exit = if healthy { Exit::Done } else { Exit::Unavailable };
-    let text: Vec<_> = responses.iter().map(|(endpoint, response)| status_text(endpoint, response)).collect();
-    let hsms: Vec<_> = responses.iter().map(|(endpoint, response)| status_json(endpoint, response)).collect();
+
+    let mut text = Vec::new();
+    let mut hsms = Vec::new();
+    for (endpoint, response) in &responses {
+        text.push(status_text(endpoint, response));
+        let mut document = status_json(endpoint, response);
+        if let Some(notes) = response.as_ref().ok().and_then(|node| hsm_notes.get(&node.node)) {
+            text.extend(notes.lines());
+            document = merge(document, json!(notes));
+        }
+        hsms.push(document);
+    }
     Ok(CommandOutput::with_exit(exit, text.join("\n"), json!({ "well": healthy, "tokens": hsms })))
 }
 

@@ -39,7 +39,7 @@ pub struct Create {
     of: Option<u32>,
     /// The home node, whose HSM holds the key. Requires `--backing hsm`.
     ///
-    /// Defaults to the first node that responds.
+    /// Defaults to the first responding node with a full HSM.
     #[arg(long, value_name = "NODE")]
     home: Option<NodeName>,
     /// The kind of content that the key signs: transaction, message, raw or jwt.
@@ -122,7 +122,7 @@ impl Create {
         }
         let home = match &self.home {
             Some(home) => home.clone(),
-            None => client.node().await?.node,
+            None => client.default_home().await?,
         };
         let purpose = self.purpose.unwrap_or(ExactPurpose::Message);
         let spec = ExactHsmKeySpec::new(scheme, purpose, home).map_err(|e| UsageError(e.to_string()))?;

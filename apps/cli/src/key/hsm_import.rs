@@ -47,7 +47,7 @@ async fn spec(args: &ImportRequest, client: &Client, scheme: &str) -> anyhow::Re
     let purpose = ExactPurpose::parse(purpose).map_err(|e| UsageError(e.to_string()))?;
     let home = match &args.home {
         Some(home) => home.clone(),
-        None => client.node().await?.node,
+        None => client.default_home().await?,
     };
     Ok(ExactHsmKeySpec::new(scheme, purpose, home).map_err(|e| UsageError(e.to_string()))?)
 }

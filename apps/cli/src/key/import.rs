@@ -31,7 +31,7 @@ pub struct ImportRequest {
     /// The number of nodes needed to sign with a threshold key. Every signer in the roster gets a share.
     #[arg(long, value_name = "T", required_unless_present_any = ["show", "backing"])]
     threshold: Option<u32>,
-    /// The home node of an HSM key. Defaults to the first node that responds.
+    /// The home node of an HSM key. Defaults to the first responding node with a full HSM.
     #[arg(long, value_name = "NODE", conflicts_with = "threshold")]
     pub(super) home: Option<NodeName>,
     /// The kind of content that the key signs: transaction, message, raw or jwt. It can never be changed.

@@ -2,6 +2,7 @@
 //!
 //! A retired key never signs again. Destroying a retired key also erases its shares, or its private key in the HSM.
 
+use super::erasure::Erasure;
 use crate::intents::{IntentStore, RequestArgs};
 use crate::policy::simulate_intent;
 use serde_json::json;
@@ -38,15 +39,19 @@ impl RetirementArgs {
             KeyRetirement::Retire => RequestParams::retire_key(name.clone()),
             KeyRetirement::Destroy => RequestParams::destroy_key(name.clone()),
         };
+        let is_destruction = retirement == KeyRetirement::Destroy && (dry_run || yes);
+        let erasure = if is_destruction { Some(Erasure::of_key(client, &name).await?) } else { None };
+        let with_erasure = |output| match &erasure {
+            Some(erasure) => erasure.add_to(output),
+            None => output,
+        };
+
         if dry_run {
             let (exit, lines, evaluation) =
                 simulate_intent(client, &client.sign_intent(request.apply(params))?, None).await?;
             let json = json!({ "dry_run": true, "key": name.as_str(), "judgement": evaluation });
-            return Ok(CommandOutput::with_exit(
-                exit,
-                format!("{}\nDry run: nothing was changed.", lines.join("\n")),
-                json,
-            ));
+            let text = format!("{}\nDry run: nothing was changed.", lines.join("\n"));
+            return Ok(with_erasure(CommandOutput::with_exit(exit, text, json)));
         }
         if !yes {
             return Err(UsageError(format!(
@@ -60,7 +65,7 @@ impl RetirementArgs {
             KeyRetirement::Retire => (client.retire_key(&prepared.intent).await, RetirementState::Retired),
             KeyRetirement::Destroy => (client.destroy_key(&prepared.intent).await, RetirementState::Destroyed),
         };
-        Ok(render(&name, target_state, &store.finish(&prepared, outcome)?))
+        Ok(with_erasure(render(&name, target_state, &store.finish(&prepared, outcome)?)))
     }
 }
 

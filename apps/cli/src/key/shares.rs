@@ -4,6 +4,7 @@
 //! signs with the old shares. They then switch to the new epoch. The holders are the nodes that have a share, and the
 //! dealers of a repair are the holders that have not lost theirs.
 
+use super::erasure::Erasure;
 use crate::intents::IntentStore;
 use crate::policy::simulate_intent;
 use serde_json::{Value, json};
@@ -72,16 +73,15 @@ impl Shares {
     ) -> anyhow::Result<CommandOutput> {
         let store = IntentStore::for_profile(profile.path()?);
         let plan = self.plan(client, &store, change).await?;
+        let holders = plan.old_holders.nodes.iter().chain(&plan.new_holders.nodes);
+        let erasure = Erasure::at(holders, &client.node_status().await?);
         let params = RequestParams::change_shares(self.name, &plan.params).note(&self.note);
         let params = self.valid_for.into_iter().fold(params, RequestParams::valid_for);
         if self.dry_run {
             let (exit, lines, evaluation) = simulate_intent(client, &client.sign_intent(params)?, None).await?;
             let text = format!("{}\n{}\nDry run: nothing was changed.", plan.text(), lines.join("\n"));
-            return Ok(CommandOutput::with_exit(
-                exit,
-                text,
-                json!({ "dry_run": true, "plan": plan.json(), "judgement": evaluation }),
-            ));
+            let json = json!({ "dry_run": true, "plan": plan.json(), "judgement": evaluation });
+            return Ok(erasure.add_to(CommandOutput::with_exit(exit, text, json)));
         }
         let request = store.prepare(client, params, self.request_id)?;
         let intent = request.intent.intent();
@@ -91,7 +91,7 @@ impl Shares {
         drop(progress);
         if let Ok(prepared @ NewShares { switched: false, .. }) = &outcome {
             if self.prepare {
-                return Ok(plan.render(intent, prepared));
+                return Ok(erasure.add_to(plan.render(intent, prepared)));
             }
             out.print_line(&format!("step 1 of 2: new shares are stored at {}", join_names(&plan.new_holders.nodes)));
             let _progress = Progress::start("step 2 of 2: switching to the new shares", None);
@@ -102,7 +102,7 @@ impl Shares {
         {
             refused.metadata.insert("until".into(), intent.expires_at.to_string());
         }
-        Ok(plan.render(intent, &store.finish(&request, outcome)?))
+        Ok(erasure.add_to(plan.render(intent, &store.finish(&request, outcome)?)))
     }
 
     async fn plan(&self, client: &Client, store: &IntentStore, change: ShareChange) -> anyhow::Result<Plan> {

@@ -1,6 +1,7 @@
 //! Asks every node in the profile for its status.
 
 use super::health::{HealthReports, NodeResponse, findings};
+use crate::hsm::notes::HsmNotes;
 use futures_util::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -20,6 +21,7 @@ const SETTLE_PAUSE: Duration = Duration::from_millis(250);
 pub struct Survey<'a> {
     pub responses: Vec<NodeResponse<'a>>,
     pub reports: HealthReports,
+    pub hsm_notes: BTreeMap<NodeName, HsmNotes>,
     /// The digest of each node's program, if the node has logged it.
     pub programs: BTreeMap<NodeName, Digest>,
     /// The nodes that logged a TPM quote at their start.
@@ -50,6 +52,7 @@ impl<'a> Survey<'a> {
         for (endpoint, response, received_at) in join_all(queries).await {
             let response = response.map(|status| {
                 offsets.push(clock_offset(status.info.time, received_at));
+                survey.hsm_notes.insert(status.info.node.clone(), HsmNotes::of(&status));
                 survey.reports.extend(status.health.map(|health| (status.info.node.clone(), health)));
                 survey.programs.extend(status.program_sha256.map(|digest| (status.info.node.clone(), digest)));
                 survey.quoted.extend(status.has_tpm_quote.then(|| status.info.node.clone()));

@@ -5,23 +5,26 @@ use super::Address;
 use super::recovery::RecoveryArgs;
 use crate::cert::holder::{CONFIG, ENROLMENT_FILE, NodeToml, read_settings};
 use crate::enrolment::{Enrolment, Entry};
-use crate::hsm::doctor;
-use anyhow::Context as _;
+use crate::hsm::doctor::{self, MODIFIABLE_KEYS_COST, SharesKeys};
+use anyhow::{Context as _, ensure};
 use serde_json::json;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use tally_cli_support::disk::{self, Mode};
-use tally_cli_support::output::{CommandOutput, field};
+use tally_cli_support::output::{CommandOutput, UsageError, field};
 use tally_cli_support::pem;
 use tally_cli_support::programs::{self, identity};
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::next_step::{Actor, NextStep, shell_quote};
 use tally_domain::roster::{NodeRole, RosterNode};
-use tally_domain::{ClusterId, NodeName};
+use tally_domain::{ClusterId, HsmLevel, NodeName};
 
 const TLS_KEY: &str = "node.key";
 const CAPABILITY_FILE: &str = "hsm-profile.toml";
 const RECOVERY_KEY: &str = "node-recovery-key.pem";
+
+/// A small device takes most of a second for one operation, and does one at a time.
+const SHARES_TIMEOUT: &str = "10s";
 
 /// The commands of `tally node` that need no cluster.
 #[derive(Debug, clap::Subcommand)]
@@ -99,6 +102,18 @@ pub struct Init {
     /// The HSM's capability file, as written by `tally hsm doctor --out`.
     #[arg(long = "hsm-profile", alias = "token-profile", value_name = "FILE")]
     token_profile: Option<PathBuf>,
+    /// `full`, or `shares` for a small device with two key pairs that you have created, which cannot erase old shares.
+    #[arg(long, value_name = "LEVEL", default_value = "full")]
+    hsm_level: HsmLevel,
+    /// At the level `shares`, the label of the P-256 key pair. Defaults to tally-identity.
+    #[arg(long, value_name = "LABEL")]
+    identity_key: Option<String>,
+    /// At the level `shares`, the label of the RSA key pair. Defaults to tally-sealing-1.
+    #[arg(long, value_name = "LABEL")]
+    sealing_key: Option<String>,
+    /// Allow keys whose attributes anybody with the PIN can change, as AWS CloudHSM requires.
+    #[arg(long)]
+    modifiable_keys: bool,
     /// An environment variable for the PKCS#11 library, such as SOFTHSM2_CONF=FILE. May be repeated.
     #[arg(long, value_name = "NAME=VALUE", value_parser = variable)]
     env: Vec<(String, String)>,
@@ -132,8 +147,14 @@ impl Init {
             None => {
                 let module = self.module.clone();
                 let pin_file = self.pin_file.clone();
-                let hsm = doctor::require_usable(module, self.token.clone(), pin_file, &self.env).await?;
-                files.extend(self.token_profile.is_none().then_some((CAPABILITY_FILE, hsm.capability)));
+                let hsm = doctor::require_usable(module, self.token.clone(), pin_file, self.shares_keys()?, &self.env)
+                    .await?;
+                ensure!(
+                    self.modifiable_keys || !hsm.needs_modifiable_keys,
+                    "this HSM needs --modifiable-keys: {MODIFIABLE_KEYS_COST}"
+                );
+                let capability = hsm.capability.filter(|_| self.token_profile.is_none());
+                files.extend(capability.map(|text| (CAPABILITY_FILE, text)));
                 (hsm.serial, hsm.verdict)
             }
         };
@@ -158,7 +179,20 @@ impl Init {
         if let Some(warning) = self.recovery.file_system_warning(&data_dir) {
             output = output.with_part("warning", CommandOutput::success(format!("WARNING: {warning}"), json!(warning)));
         }
-        Ok(output.next_steps(self.enrolment_steps()))
+        if self.hsm_level == HsmLevel::Shares {
+            let loss = format!("{} cannot be a home node, and {}", self.name, HsmLevel::CANNOT_ERASE);
+            output = output.with_part("hsm_warning", CommandOutput::success(format!("WARNING: {loss}"), json!(loss)));
+        }
+        Ok(output.with_members(json!({ "hsm_level": self.hsm_level })).next_steps(self.enrolment_steps()))
+    }
+
+    /// The labels of the operator's key pairs, or `None` at the full level.
+    fn shares_keys(&self) -> Result<Option<SharesKeys>, UsageError> {
+        match (self.hsm_level, self.identity_key.clone(), self.sealing_key.clone()) {
+            (HsmLevel::Shares, identity, sealing) => Ok(Some(SharesKeys::or_default(identity, sealing))),
+            (HsmLevel::Full, None, None) => Ok(None),
+            (HsmLevel::Full, ..) => Err(UsageError("--identity-key and --sealing-key need --hsm-level shares".into())),
+        }
     }
 
     fn enrolment_steps(&self) -> Vec<NextStep> {
@@ -196,9 +230,17 @@ impl Init {
              [tls]\nca = \"ca.pem\"\ncert = \"node.pem\"\nkey = \"{TLS_KEY}\"\n\n\
              [hsm]\nmodule = {module}\ntoken_label = {label}\ntoken_serial = {serial}\npin_file = {pin_file}\n"
         );
+        if let Some(keys) = self.shares_keys()? {
+            let [identity, sealing] = [keys.identity_key, keys.sealing_key].map(toml::Value::from);
+            text += &format!("level = \"shares\"\nidentity_key = {identity}\nsealing_key = {sealing}\n");
+            text += &format!("timeout = \"{SHARES_TIMEOUT}\"\n");
+        }
+        if self.modifiable_keys {
+            text += "modifiable_keys = true\n";
+        }
         if let Some(profile) = &self.token_profile {
             text += &format!("profile = {}\n", absolute(profile)?);
-        } else if self.serial.is_none() {
+        } else if self.serial.is_none() && self.hsm_level == HsmLevel::Full {
             text += &format!("profile = \"{CAPABILITY_FILE}\"\n");
         }
         let mut env = toml::Table::new();

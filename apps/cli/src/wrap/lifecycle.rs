@@ -14,7 +14,7 @@ use tally_domain::{KekChange, KekNumber, KeyName, NodeName, UnixMillis};
 pub struct Create {
     /// The name of the new KEK. It must differ from the name of every other key.
     name: KeyName,
-    /// The home node, whose HSM holds the KEK. Defaults to the first node that responds.
+    /// The home node, whose HSM holds the KEK. Defaults to the first responding node with a full HSM.
     #[arg(long, value_name = "NODE")]
     home: Option<NodeName>,
     #[command(flatten)]
@@ -66,7 +66,7 @@ impl Create {
     pub async fn run(self, client: &Client, store: &IntentStore) -> anyhow::Result<CommandOutput> {
         let home = match self.home {
             Some(home) => home,
-            None => client.node().await?.node,
+            None => client.default_home().await?,
         };
         let params = RequestParams::create_kek(self.name.clone(), home);
         let prepared = self.request.prepare(client, store, params)?;

@@ -80,7 +80,7 @@ def create_key(
 ) -> Steps[Key]:
     """Creates a key that `threshold` of the signer nodes sign with, or with `hsm=True` a key in one node's HSM.
 
-    `home` names that node. It defaults to the first node that responds.
+    `home` names that node. It defaults to the first responding node with a full HSM.
     """
     if hsm == (threshold is not None) or (home and not hsm):
         raise UsageError("give either `threshold`, or `hsm=True` and optionally `home`")
@@ -95,6 +95,9 @@ def create_key(
     if not home:
         status = yield from session.nodes.call(name, "GetStatus", b"", options.get("timeout"))
         chosen_home, signers = status.node, sum(node.role == "signer" for node in (status, *status.peers))
+        if status.hsm_level == "shares":
+            reachable = (peer for peer in status.peers if peer.reachable and peer.role == "signer")
+            chosen_home = next((peer.node for peer in reachable if peer.hsm_level == "full"), status.node)
     if threshold is None:
         intent = hsm_key_fields(name, scheme, purpose, chosen_home)
     else:
