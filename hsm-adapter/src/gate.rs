@@ -8,6 +8,7 @@
 use crate::deadline::wait;
 use parking_lot::{Condvar, Mutex};
 use std::time::Instant;
+use tally_ports::hsm::ObjectId;
 
 /// The number of a worker, unique in the process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -33,7 +34,13 @@ struct State {
     /// The number of workers waiting to change keys. They take priority over workers that use keys, to avoid
     /// starvation.
     waiting_writers: usize,
+    /// The key pairs that are being created or destroyed.
+    key_pairs: Vec<ObjectId>,
 }
+
+/// Held while a key pair is created or destroyed. A hung worker keeps it, because its call may still store the pair.
+/// Another worker would take the first half for a leftover and destroy it, or store a second pair with the same ID.
+pub struct KeyPairLock(&'static Gate, ObjectId);
 
 /// Held while an operation is inside the module.
 pub struct ModuleGuard(&'static Gate);
@@ -92,6 +99,16 @@ impl Gate {
         }
         state.writer = Some(worker);
         Some(ObjectLock { gate: self, worker, is_exclusive: true })
+    }
+
+    /// Locks one key pair. Take this before the object lock.
+    pub fn lock_key_pair(&'static self, id: ObjectId, deadline: Instant) -> Option<KeyPairLock> {
+        let mut state = self.state.lock();
+        while state.key_pairs.contains(&id) {
+            state = wait(&self.changed, state, deadline)?;
+        }
+        state.key_pairs.push(id);
+        Some(KeyPairLock(self, id))
     }
 
     /// Whether another worker has the exclusive lock, so that this one can only wait.
@@ -163,6 +180,13 @@ impl Drop for ExclusiveGuard<'_> {
     fn drop(&mut self) {
         self.0.0.state.lock().exclusive = false;
         self.0.0.changed.notify_all();
+    }
+}
+
+impl Drop for KeyPairLock {
+    fn drop(&mut self) {
+        self.0.state.lock().key_pairs.retain(|id| *id != self.1);
+        self.0.changed.notify_all();
     }
 }
 

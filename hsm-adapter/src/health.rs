@@ -20,6 +20,10 @@ const RECHECK_DELAY: Duration = Duration::from_millis(100);
 /// The number of failed checks before the module is reinitialized.
 const PROBES_BEFORE_RESTART: u32 = 2;
 
+/// The number of failed checks before the module's process is replaced. They take about 20 seconds, so a short outage
+/// does not cost a new check of every key.
+const PROBES_BEFORE_REPLACEMENT: u32 = 10;
+
 /// Durations that are kept for each operation: enough for a 99th percentile.
 const SAMPLES_MAX: usize = 256;
 
@@ -175,6 +179,17 @@ pub struct HealthCheck {
     pub restart: bool,
 }
 
+/// The response to a liveness probe, which does not involve the HSM.
+#[derive(Clone, Copy, serde::Serialize, serde::Deserialize)]
+pub struct Liveness {
+    /// Whether so many workers hang in a call into the module that the process should be replaced.
+    pub stuck: bool,
+    /// Whether the circuit breaker stays open. Some modules work after an outage only once they are loaded again.
+    pub stays_down: bool,
+    /// Whether the HSM has rejected the PIN, which a new process would try again.
+    pub pin_refused: bool,
+}
+
 /// The health of one HSM.
 pub struct Health {
     state: Mutex<State>,
@@ -277,6 +292,16 @@ impl Health {
         Some(HealthCheck { new_session: false, restart: false })
     }
 
+    /// Returns whether only a new process may help. If so, no probe is running, and the next is postponed, so that the
+    /// process is not killed with a refusal of the PIN that it has not reported.
+    pub fn give_up_if_down(&self) -> bool {
+        let mut state = self.state.lock();
+        let stays_down = state.failed_probes >= PROBES_BEFORE_REPLACEMENT;
+        let (true, Breaker::Open { until, .. }) = (stays_down, &mut state.breaker) else { return false };
+        *until = Instant::now() + CHECK_INTERVAL;
+        true
+    }
+
     /// Records how a check ended: with the state of the PIN, or with a fault.
     pub fn record_check(&self, outcome: &Result<PinState, Fault>) {
         let now = Instant::now();
@@ -366,6 +391,7 @@ pub fn unreachable_status(module: &Path, label: &str, serial: Option<&str>, isol
         last_signed_ms_ago: None,
         latencies: Vec::new(),
         standby: None,
+        warnings: Vec::new(),
     }
 }
 

@@ -12,18 +12,20 @@ use crate::config::Config;
 use crate::deadline::OpDeadline;
 use crate::fault::{Fault, FaultClass};
 use crate::gate::WorkerId;
-use crate::health::{Health, HealthCheck, Operation};
+use crate::health::{Health, HealthCheck, Liveness, Operation};
 use crate::iv::IvGenerator;
-use crate::keys::{Key, check_all_keys};
+use crate::keys::{self, Key};
 use crate::module::{LoginGuard, Module, connect_timeout_error};
 use crate::owner_process::CreatorProcess;
-use crate::pool::{Pool, PoolCallbacks, WorkQueue};
+use crate::pool::{Pool, PoolCallbacks, WorkQueue, spawn};
 use crate::probe::capabilities;
 use crate::profile::Profile;
+use crate::shares_level;
 use crate::worker_session::{Attempt, SharedState, WorkerSession, seal};
 use std::sync::atomic::AtomicU64;
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::sync::{Arc, OnceLock};
+use std::task::Poll;
 use std::time::{Duration, Instant};
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::{ExactHsmScheme, HsmPublicKey, SecretBytes};
@@ -33,8 +35,8 @@ use tally_ports::hsm::{
     SealParams, SealingKeyId,
 };
 
-/// Timeout for loading a module, logging in and inspecting the HSM. A network HSM takes seconds, so anything slower is
-/// treated as hung.
+/// Timeout for one step of connecting, such as logging in or checking one key. A network HSM takes seconds, so anything
+/// slower is treated as hung.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Sessions needed in addition to the workers': one holds the login, and one tests new keys.
@@ -60,18 +62,21 @@ pub struct Pkcs11Hsm {
 /// # Errors
 /// [`HsmError`].
 pub fn provision(config: Config) -> Result<VerifyingKey, HsmError> {
-    with_timeout(CONNECT_TIMEOUT, "provisioning", move |op_deadline| {
-        let (shared, login) = log_in(config, op_deadline)?;
-        let identity = WorkerSession::new(STARTUP_WORKER, shared).run(op_deadline, |worker, _| {
-            worker.ensure_identity()?;
-            worker.identity()
-        });
-        drop(login);
-        identity
-    })
+    Pkcs11Hsm::provision_reporting(config, &|| ())
 }
 
 impl Pkcs11Hsm {
+    /// As [`provision`], and calls `on_progress` whenever the timeout begins anew.
+    pub fn provision_reporting(config: Config, on_progress: &dyn Fn()) -> Result<VerifyingKey, HsmError> {
+        while_progressing(CONNECT_TIMEOUT, "provisioning", on_progress, move |progress| {
+            let step = || next_step("provisioning", progress);
+            let (shared, _login) = log_in(config, &step())?;
+            let mut worker = WorkerSession::new(STARTUP_WORKER, shared);
+            worker.run(&step(), |worker, _| worker.ensure_identity())?;
+            worker.run(&step(), |worker, _| worker.identity())
+        })
+    }
+
     /// Finds the HSM, logs in and starts the workers. Fails if a private or secret key in the HSM was not created by a
     /// node or has the wrong attributes. Blocks.
     ///
@@ -81,33 +86,40 @@ impl Pkcs11Hsm {
     /// # Errors
     /// [`HsmError`]; [`HsmError::KeyNotFound`] if the HSM has no identity key.
     pub fn connect(config: Config) -> Result<Self, HsmError> {
-        with_timeout(CONNECT_TIMEOUT, "connecting", move |op_deadline| Self::establish(config, op_deadline))
+        Self::connect_reporting(config, &|| ())
     }
 
-    fn establish(config: Config, op_deadline: &OpDeadline) -> Result<Self, Fault> {
+    /// As [`Self::connect`], and calls `on_progress` whenever the timeout begins anew.
+    pub fn connect_reporting(config: Config, on_progress: &dyn Fn()) -> Result<Self, HsmError> {
+        while_progressing(CONNECT_TIMEOUT, "connecting", on_progress, move |progress| Self::establish(config, progress))
+    }
+
+    pub(crate) fn establish(config: Config, progress: &dyn Fn()) -> Result<Self, Fault> {
         let workers = config.workers;
         let deadline = config.deadline;
-        let (shared, login) = log_in(config, op_deadline)?;
+        let step = || next_step("connecting", progress);
+        let (shared, login) = log_in(config, &step())?;
         let mut worker = WorkerSession::new(STARTUP_WORKER, Arc::clone(&shared));
-        let (identity, capabilities, pin) = worker.run(op_deadline, |worker, _| {
-            let identity = worker.identity()?;
-            {
-                let _changing = worker.lock_exclusive()?;
-                worker.token().hints.replace(check_all_keys(worker.session()?, worker.rules())?);
-                worker.require_paired()?;
-            }
-            Ok((identity, capabilities(worker)?, pin_state(worker)?))
-        })?;
+        let identity = worker.run(&step(), |worker, _| worker.identity())?;
+        if shared.level.is_shares() {
+            worker.run(&step(), |worker, _| shares_level::self_test(worker))?;
+        } else {
+            worker.run(&step(), |worker, _| check_keys(worker, progress))?;
+            let probed = worker.run(&step(), |worker, _| capabilities(worker))?;
+            shared.capabilities.get_or_init(|| probed);
+        }
+        let info = worker.run(&step(), |worker, _| worker.token().info())?;
         drop(worker);
-        let allowed = capabilities.probed.sessions_max.map(|max| max.saturating_sub(EXTRA_SESSIONS).max(1));
+
+        let sessions_max: Option<u64> = info.max_rw_session_count().into();
+        let allowed = sessions_max.map(|max| max.saturating_sub(EXTRA_SESSIONS).max(1));
         let allowed = allowed.and_then(|n| u32::try_from(n).ok()).filter(|n| *n < workers);
         if let Some(allowed) = allowed {
             tracing::warn!(workers, allowed, "the HSM allows fewer sessions than workers are configured");
         }
-        tracing::info!(token = shared.token.label, capabilities = capabilities.summary(), "connected to the HSM");
+        tracing::info!(token = shared.token.label, capabilities = shared.summary(), "connected to the HSM");
         let identity = shared.identity.get_or_init(|| identity).clone();
-        shared.capabilities.get_or_init(|| capabilities);
-        let health = Arc::new(Health::new(pin));
+        let health = Arc::new(Health::new(shared.token.pin_state(&info)));
         let callbacks = callbacks(&shared, &health, deadline);
         let workers = usize::try_from(allowed.unwrap_or(workers)).unwrap_or(1);
         Ok(Self {
@@ -124,9 +136,11 @@ impl Pkcs11Hsm {
     /// exits while workers are inside it.
     pub fn shutdown(self) {}
 
-    /// How many workers hang in a call into the module, and how many workers there should be.
-    pub fn hung_and_total_workers(&self) -> (usize, usize) {
-        (self.pool.work_queue().hung_workers(), self.pool.work_queue().workers())
+    /// Answers the supervisor, which must replace a process that is stuck or stays down.
+    pub fn liveness(&self) -> Liveness {
+        let stuck = self.pool.work_queue().hung_workers() >= self.pool.work_queue().workers();
+        let stays_down = self.health.give_up_if_down();
+        Liveness { stuck, stays_down, pin_refused: self.shared.token.is_pin_refused() }
     }
 
     pub(crate) fn shared(&self) -> &Arc<SharedState> {
@@ -139,7 +153,8 @@ impl Pkcs11Hsm {
         operation: Operation,
         work: impl Fn(&WorkerSession, Attempt) -> Result<T, Fault> + Send + 'static,
     ) -> Pending<Result<T, HsmError>> {
-        if let Err(down) = self.creator_process.ensure_not_forked().and_then(|()| self.health.ensure_available()) {
+        let admitted = self.creator_process.ensure_not_forked().and_then(|()| self.shared.level.admit(operation));
+        if let Err(down) = admitted.and_then(|()| self.health.ensure_available()) {
             return Box::pin(std::future::ready(Err(down)));
         }
         let health = Arc::clone(&self.health);
@@ -250,7 +265,7 @@ impl Hsm for Pkcs11Hsm {
                 isolation: Isolation::Thread,
                 process: None,
                 restarts: 0,
-                capabilities: shared.capabilities.get().map(|c| c.summary()).unwrap_or_default(),
+                capabilities: shared.summary(),
                 sessions: to_u32(work_queue.live_workers()),
                 hung_workers: to_u32(work_queue.hung_workers()),
                 queued: to_u32(work_queue.queued()),
@@ -260,6 +275,7 @@ impl Hsm for Pkcs11Hsm {
                 last_signed_ms_ago: snapshot.last_success.map(ms_since),
                 latencies: snapshot.latencies,
                 standby: None,
+                warnings: shared.warnings(),
             }
         })
     }
@@ -323,6 +339,16 @@ fn pin_state(worker: &WorkerSession) -> Result<PinState, Fault> {
     Ok(token.pin_state(&token.info()?))
 }
 
+fn check_keys(worker: &WorkerSession, progress: &dyn Fn()) -> Result<(), Fault> {
+    let changing = worker.lock_exclusive()?;
+    worker.require_paired()?;
+    let objects = keys::stored_objects(worker.session()?, None, progress)?;
+    // The module may already serve a primary HSM, which must not wait while each key of its standby is read.
+    drop(changing);
+    worker.token().hints.replace(keys::check_all_keys(worker.session()?, objects, worker.rules(), progress)?);
+    Ok(())
+}
+
 /// Loads the module, finds the HSM and logs in.
 pub fn log_in(config: Config, op_deadline: &OpDeadline) -> Result<(Arc<SharedState>, LoginGuard), Fault> {
     config.check()?;
@@ -331,7 +357,8 @@ pub fn log_in(config: Config, op_deadline: &OpDeadline) -> Result<(Arc<SharedSta
     let token = module.find_token(&config, &module_guard)?;
     let login = token.log_in(&config.pin, op_deadline, &module_guard)?;
     let pin = config.pin;
-    let profile = config.profile.map_or_else(|| Profile::for_model(&token.manufacturer, &token.model), Ok)?;
+    let mut profile = config.profile.map_or_else(|| Profile::for_model(&token.manufacturer, &token.model), Ok)?;
+    profile.templates.modifiable_keys = config.modifiable_keys;
     let identity = OnceLock::new();
     let capabilities = OnceLock::new();
     let role = config.role;
@@ -342,6 +369,8 @@ pub fn log_in(config: Config, op_deadline: &OpDeadline) -> Result<(Arc<SharedSta
         pin,
         profile,
         role,
+        level: config.level,
+        shares: shares_level::State::default(),
         recoverable: config.recoverable,
         identity,
         capabilities,
@@ -357,17 +386,36 @@ pub fn with_timeout<T: Send + 'static>(
     operation: &'static str,
     work: impl FnOnce(&OpDeadline) -> Result<T, Fault> + Send + 'static,
 ) -> Result<T, HsmError> {
-    let (sender, receiver) = sync_channel(1);
     let op_deadline = OpDeadline::new(operation, timeout);
-    let failed = |code: String| HsmError::Device { operation, code };
-    std::thread::Builder::new()
-        .name("tally-hsm-connect".into())
+    while_progressing(timeout, operation, &|| (), move |_| work(&op_deadline))
+}
+
+/// Reports progress, and returns the deadline of the step that follows.
+fn next_step(operation: &'static str, progress: &dyn Fn()) -> OpDeadline {
+    progress();
+    OpDeadline::new(operation, CONNECT_TIMEOUT)
+}
+
+/// As [`with_timeout`], but the timeout begins anew whenever `work` calls its argument.
+fn while_progressing<T: Send + 'static>(
+    timeout: Duration,
+    operation: &'static str,
+    on_progress: &dyn Fn(),
+    work: impl FnOnce(&dyn Fn()) -> Result<T, Fault> + Send + 'static,
+) -> Result<T, HsmError> {
+    let (sender, receiver) = sync_channel(1);
+    spawn("tally-hsm-connect", move || {
+        let outcome = work(&|| drop(sender.send(Poll::Pending)));
         // If the caller has given up, the result is dropped, which logs out.
-        .spawn(move || drop(sender.send(work(&op_deadline))))
-        .map_err(|e| failed(e.to_string()))?;
-    match receiver.recv_timeout(timeout) {
-        Ok(outcome) => outcome.map_err(|fault| fault.error),
-        Err(RecvTimeoutError::Timeout) => Err(connect_timeout_error(operation)),
-        Err(RecvTimeoutError::Disconnected) => Err(failed("its thread has died".into())),
+        drop(sender.send(Poll::Ready(outcome)));
+    })?;
+    let died = || HsmError::Device { operation, code: "its thread has died".into() };
+    loop {
+        match receiver.recv_timeout(timeout) {
+            Ok(Poll::Pending) => on_progress(),
+            Ok(Poll::Ready(outcome)) => return outcome.map_err(|fault| fault.error),
+            Err(RecvTimeoutError::Timeout) => return Err(connect_timeout_error(operation)),
+            Err(RecvTimeoutError::Disconnected) => return Err(died()),
+        }
     }
 }

@@ -4,8 +4,9 @@
 //! exclusive for finding, creating or destroying them.
 
 mod token;
+mod token_info;
 
-pub use token::{LoginGuard, OpenSession, Pkcs11Token};
+pub use token::{LoginGuard, OpenSession, Pkcs11Token, is_pin_refusal};
 
 use crate::config::{Config, Mode};
 use crate::deadline::OpDeadline;
@@ -133,7 +134,7 @@ impl Module {
         initialize(&self.context, &self.directory)?;
         let _locked = self.directory.lock_shared();
         let mut slots = self.context.get_slots_with_token()?.into_iter();
-        let slot = slots.find(|slot| self.context.get_token_info(*slot).is_ok_and(|info| token.matches(&info)));
+        let slot = slots.find(|slot| self.token_info(*slot).is_ok_and(|info| token.matches(&info)));
         token.set_slot(slot.ok_or_else(|| Fault::bad_result("C_GetSlotList", "no such HSM"))?);
         Ok(true)
     }
@@ -141,10 +142,15 @@ impl Module {
     /// Finds the single HSM with the configured label and serial number.
     pub fn find_token(&'static self, config: &Config, _inside: &ModuleGuard) -> Result<&'static Pkcs11Token, Fault> {
         let _locked = self.directory.lock_shared();
-        let slots = self.context.get_slots_with_token()?;
-        // One slot that does not answer must not hide the others.
-        let available = slots.into_iter().filter_map(|slot| Some((slot, self.context.get_token_info(slot).ok()?)));
-        let available: Vec<_> = available.filter(|(_, info)| info.token_initialized()).collect();
+        let mut available = Vec::new();
+        let mut unreadable = Vec::new();
+        for slot in self.context.get_slots_with_token()? {
+            match self.token_info(slot) {
+                Ok(info) => available.extend(info.token_initialized().then_some((slot, info))),
+                // One slot that does not answer must not hide the others.
+                Err(e) => unreadable.push(format!("the unreadable slot {} ({})", slot.id(), Fault::from(e).error)),
+            }
+        }
         let is_wanted = |info: &TokenInfo| {
             let serial = config.token_serial.as_deref().is_none_or(|s| s == info.serial_number());
             serial && info.label() == config.token_label
@@ -153,7 +159,8 @@ impl Module {
         let (slot, info) = match (matching.next(), matching.next()) {
             (Some((slot, info)), None) => (*slot, info),
             (first, _) => {
-                return Err(token_match_error(config, first.is_some(), available.iter().map(|(_, info)| info)).into());
+                let available = available.iter().map(|(_, info)| info);
+                return Err(token_match_error(config, first.is_some(), available, unreadable).into());
             }
         };
         let mut tokens = self.tokens.lock();
@@ -200,6 +207,7 @@ fn token_match_error<'a>(
     config: &Config,
     is_ambiguous: bool,
     available: impl Iterator<Item = &'a TokenInfo>,
+    unreadable: Vec<String>,
 ) -> HsmError {
     let label = &config.token_label;
     let module = config.module.display();
@@ -213,7 +221,8 @@ fn token_match_error<'a>(
             serials.join(", ")
         ));
     }
-    let others: Vec<_> = available.map(|i| format!("`{}` (serial `{}`)", i.label(), i.serial_number())).collect();
+    let others: Vec<_> =
+        available.map(|i| format!("`{}` (serial `{}`)", i.label(), i.serial_number())).chain(unreadable).collect();
     let others = if others.is_empty() { "no initialized HSM".into() } else { others.join(", ") };
     config_error(format!("there is no HSM with {wanted}; found {others}"))
 }

@@ -9,6 +9,7 @@
 
 mod backup;
 mod import;
+mod standby;
 mod vault;
 
 use crate::config::{Config, Role};
@@ -17,6 +18,8 @@ use crate::hsm::Pkcs11Hsm;
 use crate::pairing::{ensure_distinct, ensure_paired};
 use crate::remote::{RemoteConfig, RemoteHsm, compare_pair_remote};
 use crate::worker_session::seal::NO_CHECK_VALUE;
+use parking_lot::Mutex;
+use standby::{Connection, Standby};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tally_domain::dsse::VerifyingKey;
@@ -33,22 +36,14 @@ const KEK_TEST_PLAINTEXT: &[u8] = b"tally/v1/same-kek";
 /// A primary HSM and its standby.
 pub struct HsmPair {
     primary: Arc<dyn Hsm>,
-    standby: Standby,
+    standby: Arc<Mutex<Standby>>,
     /// Whether the standby served the last operation, so that each failover and recovery is logged once.
     failed_over: Arc<AtomicBool>,
 }
 
-/// The standby's connection state.
-#[derive(Clone)]
-enum Standby {
-    Connected(Arc<dyn Hsm>),
-    /// The connection failed. It is retried when the node restarts.
-    Unreachable(Box<HsmStatus>, HsmError),
-}
-
 impl HsmPair {
     /// Connects to both HSMs. A node can start with only the primary: a standby error is logged and reported in the
-    /// status. Blocks.
+    /// status, and the standby is used once it passes the same checks. Blocks.
     ///
     /// # Errors
     /// As [`Pkcs11Hsm::connect`] for the primary; [`HsmError::Configuration`] if both are the same HSM.
@@ -56,18 +51,20 @@ impl HsmPair {
         let serial = standby.token_serial.as_deref();
         let fallback_status = unreachable_status(&standby.module, &standby.token_label, serial, Isolation::Thread);
         let primary = Pkcs11Hsm::connect(Config { role: Role::Primary, ..primary })?;
-        let standby_result = Pkcs11Hsm::connect(Config { role: Role::Standby, ..standby });
-        if let Ok(standby_result) = &standby_result {
-            ensure_distinct(primary.shared().token.identifiers(), standby_result.shared().token.identifiers())?;
+        let first = Pkcs11Hsm::connect(standby_config(&standby));
+        let shared = Arc::clone(primary.shared());
+        if let Ok(hsm) = &first {
+            ensure_distinct(shared.token.identifiers(), hsm.shared().token.identifiers())?;
         }
-        let standby_result = standby_result.and_then(|standby_result| {
-            ensure_paired(primary.shared(), standby_result.shared()).map(|()| standby_result)
-        });
-        Ok(Self::from_connections(
-            Arc::new(primary),
-            standby_result.map(|standby_result| Arc::new(standby_result) as Arc<dyn Hsm>),
-            fallback_status,
-        ))
+        let check = move |hsm: Pkcs11Hsm| -> Connection {
+            ensure_distinct(shared.token.identifiers(), hsm.shared().token.identifiers())?;
+            ensure_paired(&shared, hsm.shared())?;
+            Ok(Arc::new(hsm))
+        };
+        let first = first.and_then(&check);
+        // Without a timeout, because each attempt that timed out would leave a thread in the module.
+        let retry = move || check(Pkcs11Hsm::establish(standby_config(&standby), &|| ()).map_err(|f| f.error)?);
+        Self::from_connections(Arc::new(primary), first, retry, fallback_status)
     }
 
     /// Like [`HsmPair::connect`], but each HSM's module runs in its own process.
@@ -77,41 +74,43 @@ impl HsmPair {
     pub fn connect_remote(primary: RemoteConfig, standby: RemoteConfig) -> Result<Self, HsmError> {
         let serial = standby.token_serial.as_deref();
         let fallback_status = unreachable_status(&standby.module, &standby.token_label, serial, Isolation::Process);
-        let primary_hsm = RemoteHsm::connect(RemoteConfig { role: Role::Primary, ..primary.clone() })?;
-        let standby_result = RemoteHsm::connect(RemoteConfig { role: Role::Standby, ..standby.clone() });
-        if standby_result.as_ref().is_ok_and(|standby_result| standby_result.identity() == primary_hsm.identity()) {
-            let detail = format!(
-                "`{}` is configured as primary and as standby; name another HSM under [hsm.standby]",
-                primary.token_label
-            );
-            return Err(HsmError::Configuration { detail });
+        let primary_hsm = Arc::new(RemoteHsm::connect(RemoteConfig { role: Role::Primary, ..primary.clone() })?);
+        let standby = RemoteConfig { role: Role::Standby, ..standby };
+        let first = RemoteHsm::connect(standby.clone());
+        if let Ok(hsm) = &first {
+            ensure_distinct_remote(&primary_hsm, hsm, &primary.token_label)?;
         }
-        let standby_result =
-            standby_result.and_then(|standby_result| compare_pair_remote(&primary, &standby).map(|()| standby_result));
-        Ok(Self::from_connections(
-            Arc::new(primary_hsm),
-            standby_result.map(|standby_result| Arc::new(standby_result) as Arc<dyn Hsm>),
-            fallback_status,
-        ))
+        let weak_primary = Arc::downgrade(&primary_hsm);
+        let check = move |hsm: RemoteHsm, standby: &RemoteConfig| -> Connection {
+            let primary_hsm = weak_primary.upgrade().ok_or_else(|| HsmError::Down { detail: "shut down".into() })?;
+            ensure_distinct_remote(&primary_hsm, &hsm, &primary.token_label)?;
+            primary_hsm.require_login()?;
+            compare_pair_remote(&primary, standby)?;
+            Ok(Arc::new(hsm))
+        };
+        let first = first.and_then(|hsm| check(hsm, &standby));
+        let retry = move || check(RemoteHsm::connect(standby.clone())?, &standby);
+        Self::from_connections(primary_hsm, first, retry, fallback_status)
     }
 
     fn from_connections(
         primary: Arc<dyn Hsm>,
-        standby: Result<Arc<dyn Hsm>, HsmError>,
+        first: Connection,
+        retry: impl Fn() -> Connection + Send + 'static,
         fallback_status: HsmStatus,
-    ) -> Self {
-        match standby {
-            Ok(standby) => Self::new(primary, standby),
-            Err(error) => {
-                tracing::error!(token = fallback_status.label, %error, "the standby HSM will not be used until the node restarts");
-                Self::from_parts(primary, Standby::Unreachable(Box::new(fallback_status), error))
-            }
-        }
+    ) -> Result<Self, HsmError> {
+        let pair = match first {
+            Ok(standby) => return Ok(Self::new(primary, standby)),
+            Err(error) => Self::from_parts(primary, Standby::Unreachable(Box::new(fallback_status), error)),
+        };
+        let state = Arc::downgrade(&pair.standby);
+        crate::pool::spawn("tally-hsm-connect", move || standby::keep_trying(&state, retry))?;
+        Ok(pair)
     }
 
     /// Fails with the reason if the standby is not used.
     pub fn check_standby(&self) -> Result<(), HsmError> {
-        match &self.standby {
+        match &*self.standby.lock() {
             Standby::Connected(_) => Ok(()),
             Standby::Unreachable(_, error) => Err(error.clone()),
         }
@@ -123,7 +122,7 @@ impl HsmPair {
     }
 
     fn from_parts(primary: Arc<dyn Hsm>, standby: Standby) -> Self {
-        Self { primary, standby, failed_over: Arc::default() }
+        Self { primary, standby: Arc::new(Mutex::new(standby)), failed_over: Arc::default() }
     }
 
     /// Runs an operation on the primary, and fails over to the standby if the primary is unavailable.
@@ -132,7 +131,7 @@ impl HsmPair {
         call: impl Fn(&dyn Hsm) -> Pending<Result<T, HsmError>> + Send + 'static,
     ) -> Pending<Result<T, HsmError>> {
         let primary_result = call(&*self.primary);
-        let standby = self.standby.clone();
+        let standby = self.standby.lock().clone();
         let failed_over = Arc::clone(&self.failed_over);
         Box::pin(async move {
             let error = match primary_result.await {
@@ -163,7 +162,7 @@ impl HsmPair {
         &self,
         call: impl FnOnce(&dyn Hsm) -> Pending<Result<T, HsmError>>,
     ) -> Pending<Result<T, HsmError>> {
-        match &self.standby {
+        match &*self.standby.lock() {
             Standby::Connected(standby) => call(&**standby),
             Standby::Unreachable(_, error) => Box::pin(std::future::ready(Err(error.clone()))),
         }
@@ -214,7 +213,7 @@ impl Hsm for HsmPair {
     fn replicate_kek(&self, id: KekId, wrapped_kek: Vec<u8>) -> Pending<Result<KeyCheckValue, HsmError>> {
         let imported = self.on_standby(|standby| standby.replicate_kek(id, wrapped_kek));
         let primary = Arc::clone(&self.primary);
-        let standby = self.standby.clone();
+        let standby = self.standby.lock().clone();
         Box::pin(async move {
             let check_value = imported.await?;
             // Without key check values, compare the keys by decrypting on one HSM what the other encrypted.
@@ -250,7 +249,7 @@ impl Hsm for HsmPair {
 
     fn status(&self) -> Pending<HsmStatus> {
         let primary = self.primary.status();
-        let standby = self.standby.clone();
+        let standby = self.standby.lock().clone();
         Box::pin(async move {
             let standby_status = match standby {
                 Standby::Connected(standby) => Box::new(standby.status().await),
@@ -259,6 +258,28 @@ impl Hsm for HsmPair {
             HsmStatus { standby: Some(standby_status), ..primary.await }
         })
     }
+}
+
+/// The settings for one attempt to connect to the standby.
+fn standby_config(config: &Config) -> Config {
+    Config {
+        module: config.module.clone(),
+        token_label: config.token_label.clone(),
+        token_serial: config.token_serial.clone(),
+        pin: SecretBytes::new(config.pin.expose().to_vec()),
+        profile: config.profile.clone(),
+        level: config.level.clone(),
+        role: Role::Standby,
+        ..*config
+    }
+}
+
+fn ensure_distinct_remote(primary: &RemoteHsm, standby: &RemoteHsm, label: &str) -> Result<(), HsmError> {
+    if primary.identity() == standby.identity() {
+        let detail = format!("`{label}` is configured as primary and as standby; name another HSM under [hsm.standby]");
+        return Err(HsmError::Configuration { detail });
+    }
+    Ok(())
 }
 
 /// Whether to fail over: the HSM rather than the request is at fault, and no operation is still running. If a started

@@ -9,6 +9,7 @@ use crate::gate::ModuleGuard;
 use crate::keys::Key;
 use crate::keys::hints::HandleHints;
 use crate::module::Module;
+use cryptoki::context::Function;
 use cryptoki::error::{Error, RvError};
 use cryptoki::object::ObjectHandle;
 use cryptoki::session::{Session, SessionState, UserType};
@@ -144,8 +145,9 @@ impl Pkcs11Token {
             module,
             label: info.label().into(),
             serial: info.serial_number().into(),
-            manufacturer: info.manufacturer_id().into(),
-            model: info.model().into(),
+            // tpm2-pkcs11 pads with NULs.
+            manufacturer: info.manufacturer_id().trim_end_matches('\0').into(),
+            model: info.model().trim_end_matches('\0').into(),
             hardware: info.hardware_version().to_string(),
             firmware: info.firmware_version().to_string(),
             hints: HandleHints::default(),
@@ -222,6 +224,18 @@ impl Pkcs11Token {
         outcome.inspect_err(|e| remember_pin_refusal(&mut guard.login_state, ref_count, e))
     }
 
+    /// Logs in a session that does not share the process's login. NetHSM's module has one login per session.
+    pub(crate) fn log_in_session(
+        &'static self,
+        session: &Session,
+        pin: &SecretBytes,
+        op_deadline: &OpDeadline,
+    ) -> Result<(), Fault> {
+        let mut guard = self.take_login_state(op_deadline).ok_or_else(|| op_deadline.timeout_fault())?;
+        let LoginState::Active { ref_count, .. } = guard.login_state else { return Err(HsmError::PinRefused.into()) };
+        self.log_in_again(session, pin).inspect_err(|e| remember_pin_refusal(&mut guard.login_state, ref_count, e))
+    }
+
     fn log_in_again(&self, session: &Session, pin: &SecretBytes) -> Result<(), Fault> {
         self.login_changes.fetch_add(1, Ordering::SeqCst);
         let outcome = try_pin(self.module, session, pin);
@@ -249,7 +263,7 @@ impl Pkcs11Token {
     /// The information that the HSM reports about itself, such as its PIN state and session limit.
     pub fn info(&self) -> Result<TokenInfo, Fault> {
         let _locked = self.module.directory.lock_shared();
-        Ok(self.module.context.get_token_info(self.slot())?)
+        Ok(self.module.token_info(self.slot())?)
     }
 
     /// Whether the HSM has rejected our PIN.
@@ -302,6 +316,12 @@ impl Pkcs11Token {
         }
         Some(LoginStateGuard { token: self, login_state: std::mem::replace(&mut *login_state, LoginState::CheckedOut) })
     }
+}
+
+/// Whether an error, which may come from another process, says that the PIN is wrong, locked or expired.
+pub fn is_pin_refusal(error: &HsmError) -> bool {
+    let codes = [RvError::PinIncorrect, RvError::PinLocked, RvError::PinExpired];
+    codes.into_iter().any(|code| Fault::from(Error::Pkcs11(code, Function::Login)).error == *error)
 }
 
 fn remember_pin_refusal(login_state: &mut LoginState, ref_count: u32, fault: &Fault) {

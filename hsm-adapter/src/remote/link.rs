@@ -5,7 +5,7 @@
 
 use super::request_too_long;
 use crate::fault::Fault;
-use crate::wire::{self, FRAME_MAX_BYTES, Incoming, Malformed, Outgoing, PolledSocket, WireResult};
+use crate::wire::{self, FRAME_MAX_BYTES, Incoming, Malformed, Outgoing, PolledSocket, Response, WireResult};
 use futures_channel::oneshot;
 use parking_lot::{Condvar, Mutex};
 use serde::Serialize;
@@ -46,6 +46,7 @@ struct Calls {
 
 struct Call {
     operation: &'static str,
+    timeout: Duration,
     expires_at: Instant,
     respond: Responder,
 }
@@ -131,13 +132,13 @@ impl Link {
                 Reply::Error(error) => Err(error),
             };
             if let (Err(HsmError::PinRefused), Some(link)) = (&outcome, link.upgrade()) {
-                link.pin_refused.store(true, Ordering::SeqCst);
+                link.set_pin_refused();
             }
             // If the caller has gone, nobody needs the answer.
             drop(sender.send(outcome));
             Ok(())
         });
-        let call = Call { operation, expires_at: Instant::now() + timeout, respond };
+        let call = Call { operation, timeout, expires_at: Instant::now() + timeout, respond };
         if let Err((call, reason)) = self.begin(id, call, request) {
             let _answered = (call.respond)(Reply::Error(reason));
         }
@@ -204,6 +205,11 @@ impl Link {
         }
     }
 
+    /// Records that the HSM has rejected the PIN.
+    pub fn set_pin_refused(&self) {
+        self.pin_refused.store(true, Ordering::SeqCst);
+    }
+
     /// Whether the HSM has rejected the PIN.
     pub fn is_pin_refused(&self) -> bool {
         self.pin_refused.load(Ordering::SeqCst)
@@ -219,6 +225,11 @@ impl Link {
         let mut socket = Incoming::new(PolledSocket(socket));
         loop {
             match wire::read(&mut socket) {
+                Ok(Some((Response::PROGRESS_ID, _))) if !self.has_responded() => {
+                    for call in self.calls.lock().in_flight.values_mut() {
+                        call.expires_at = Instant::now() + call.timeout;
+                    }
+                }
                 Ok(Some((id, body))) => {
                     // A late response has no matching call, because the caller has already received a timeout.
                     let call = self.calls.lock().in_flight.remove(&id);

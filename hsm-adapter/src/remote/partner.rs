@@ -7,7 +7,7 @@
 use super::child::Process;
 use super::link::Link;
 use super::supervisor::{await_response, stop_and_explain};
-use super::{RESPONSE_GRACE, RemoteConfig};
+use super::{RESPONSE_GRACE, RemoteConfig, RemoteHsm};
 use crate::config::Role;
 use crate::pairing::{PAIRING, PAIRING_TIMEOUT, PairedHsmInfo, Partner, pair_up, verify_same_transfer_key};
 use crate::wire::{Bytes, ProcessTask, Request, WireResult};
@@ -43,6 +43,13 @@ pub fn compare_pair_remote(primary: &RemoteConfig, standby: &RemoteConfig) -> Re
     primary.shut_down();
     standby.shut_down();
     Ok(())
+}
+
+impl RemoteHsm {
+    /// Fails unless a process serves with a PIN that has not been refused, so that another one may log in.
+    pub(crate) fn require_login(&self) -> Result<(), HsmError> {
+        if self.supervisor.link()?.is_pin_refused() { Err(HsmError::PinRefused) } else { Ok(()) }
+    }
 }
 
 impl RemotePartner {

@@ -1,4 +1,4 @@
-//! Supervises `hsmd`: kills a process that hangs or stops responding, and starts a new one after a delay.
+//! Supervises `hsmd`: kills a process that hangs, stops responding or has lost its HSM, and starts a new one.
 
 mod process_state;
 
@@ -6,6 +6,7 @@ use super::child::Process;
 use super::link::Link;
 use super::{RESPONSE_GRACE, RemoteConfig};
 use crate::hsm::CONNECT_TIMEOUT;
+use crate::module::is_pin_refusal;
 use crate::wire::{Liveness, ProcessTask, Request, WireResult};
 pub use process_state::ProcessState;
 use std::hash::{BuildHasher as _, RandomState};
@@ -58,7 +59,7 @@ enum StopReason {
     ShutDown,
     /// The process closed its socket or violated the protocol.
     Disconnected,
-    /// The process is running but hung or unresponsive.
+    /// The process is running but hung, unresponsive or without its HSM.
     Unresponsive(&'static str),
 }
 
@@ -143,9 +144,11 @@ fn supervise(
             tracing::warn!(why = reason, "restarting the PKCS#11 module's process");
             match start(config, process_state, Some(&identity)) {
                 Ok((replacement, _)) => break replacement,
-                Err(HsmError::PinRefused) => return process_state.set_pin_refused(),
                 Err(e) => {
                     tracing::error!(error = %e, "the PKCS#11 module's process failed to connect");
+                    if is_pin_refusal(&e) {
+                        return process_state.set_pin_refused();
+                    }
                     process_state.set_down(e.to_string());
                 }
             }
@@ -220,12 +223,18 @@ fn watch(link: &Arc<Link>, process_state: &ProcessState) -> StopReason {
             None if Instant::now() >= next_probe_at => {
                 probe = Some(link.call("a liveness probe", LIVENESS_TIMEOUT, &Request::Liveness))
             }
-            Some(Poll::Ready(Ok(Liveness { stuck: false, .. }))) => {
+            Some(Poll::Ready(Ok(liveness))) => {
+                if liveness.pin_refused {
+                    link.set_pin_refused();
+                }
+                if liveness.stuck {
+                    return StopReason::Unresponsive("its calls into the PKCS#11 module are hung");
+                }
+                if liveness.stays_down {
+                    return StopReason::Unresponsive("the module keeps failing to use the HSM");
+                }
                 probe = None;
                 next_probe_at = Instant::now() + LIVENESS_INTERVAL;
-            }
-            Some(Poll::Ready(Ok(Liveness { stuck: true, .. }))) => {
-                return StopReason::Unresponsive("its calls into the PKCS#11 module are hung");
             }
             // The process may be too busy to accept the probe. That is not a fault, so probe again later.
             Some(Poll::Ready(Err(HsmError::Busy))) => {

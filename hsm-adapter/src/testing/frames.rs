@@ -64,7 +64,7 @@ pub fn examples() -> Vec<(u8, Vec<u8>)> {
         Response::Fingerprints(vec![[6; 32]; 2]),
         Response::SealedRows(vec![row_seal]),
         Response::UnsealedRows(vec![None, Some(Bytes(b"4111"))]),
-        Response::Liveness(Liveness { hung: 1, stuck: false }),
+        Response::Liveness(Liveness { stuck: false, stays_down: true, pin_refused: false }),
     ];
     let bytes = |kind, body: Result<Vec<u8>, _>| body.ok().map(|body: Vec<u8>| (kind, body));
     let requests = requests.iter().filter_map(|request| bytes(1, postcard::to_stdvec(request)));

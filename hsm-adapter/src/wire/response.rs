@@ -9,6 +9,7 @@ use super::error::WireError;
 use super::status::WireStatus;
 use super::values::{WireInstalledKey, WirePublicKey, WireRowCiphertext};
 use super::{Bytes, Malformed};
+pub use crate::health::Liveness;
 use crate::pairing::PairedHsmInfo;
 use crate::worker_session::Proof;
 use serde::{Deserialize, Serialize};
@@ -63,13 +64,9 @@ pub enum Response<'a> {
     OneTimeKeys(Vec<([u8; 32], Vec<u8>)>),
 }
 
-/// The response to a liveness probe, which does not involve the HSM.
-#[derive(Clone, Copy, Serialize, Deserialize)]
-pub struct Liveness {
-    /// Workers that hang in a call into the module.
-    pub hung: u32,
-    /// Whether so many hang that the process should be replaced.
-    pub stuck: bool,
+impl Response<'_> {
+    /// The ID of a frame that reports progress with the first request. Requests have IDs from 1.
+    pub const PROGRESS_ID: u64 = 0;
 }
 
 /// A result that a [`Response`] can carry.

@@ -2,6 +2,7 @@
 
 use super::{Attempt, WorkerSession};
 use crate::fault::Fault;
+use crate::gate::KeyPairLock;
 use crate::keys::{Key, signing_keys};
 use tally_domain::{ExactHsmScheme, HsmPublicKey};
 use tally_ports::hsm::{HsmError, ObjectId};
@@ -14,12 +15,18 @@ impl WorkerSession {
     /// verifies a signature by the private key.
     pub fn ensure_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Result<HsmPublicKey, Fault> {
         self.require_scheme(scheme)?;
+        let _pair = self.lock_key_pair(id)?;
         self.create_key(Key::Signing(id, scheme), Attempt::Retry)?;
         let public = {
             let _changing = self.lock_exclusive()?;
             signing_keys::read_public_key(self.session()?, id, scheme)?
         };
         self.check_key_pair(id, &public).map(|()| public)
+    }
+
+    fn lock_key_pair(&self, id: ObjectId) -> Result<KeyPairLock, Fault> {
+        let lock = self.token().module.gate.lock_key_pair(id, self.op_deadline.expires_at);
+        lock.ok_or_else(|| self.op_deadline.timeout_fault())
     }
 
     pub(super) fn require_scheme(&self, scheme: ExactHsmScheme) -> Result<(), Fault> {
@@ -38,6 +45,7 @@ impl WorkerSession {
 
     /// Destroys the remaining objects of a key pair, the private key first.
     pub fn destroy_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Result<(), Fault> {
+        let _pair = self.lock_key_pair(id)?;
         self.destroy(Key::Signing(id, scheme), Attempt::Retry)?;
         let _changing = self.lock_exclusive()?;
         let session = self.session()?;

@@ -14,11 +14,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::ExactHsmScheme;
 use tally_hsm_adapter::internals::wire::{
-    self, Bytes, Frame, Hello, HsmSettings, Incoming, Liveness, Malformed, Outgoing, PolledSocket, ProcessTask,
-    Request, Response, WireError, WireResult,
+    self, Bytes, Frame, Hello, HsmSettings, Incoming, Malformed, Outgoing, PolledSocket, ProcessTask, Request,
+    Response, WireError, WireResult,
 };
 use tally_hsm_adapter::internals::{LocalPartner, OpDeadline, PAIRING, PAIRING_TIMEOUT, Partner as _, config_error};
-use tally_hsm_adapter::{Config, Pkcs11Hsm, provision};
+use tally_hsm_adapter::{Config, Pkcs11Hsm};
 use tally_ports::Pending;
 use tally_ports::hsm::{
     BackupHsm, Hsm, HsmError, ImportHsm, IndexKeyId, KekId, ObjectId, OneTimeKeyId, PlainRow, SealedRow, SealingKeyId,
@@ -41,9 +41,12 @@ pub fn serve(socket: UnixStream, start_log: impl FnOnce(&str, bool) -> Result<()
         out.send::<()>(id, &Err(config_error(reason)));
         return Ok(());
     }
+    let on_progress = || out.send(Response::PROGRESS_ID, &Ok(()));
+    let connect = |config| Pkcs11Hsm::connect_reporting(config, &on_progress);
+    let provision = |config| Pkcs11Hsm::provision_reporting(config, &on_progress);
     match check_version(&hello.version).map(|()| hello.task) {
         Err(error) => out.send::<()>(id, &Err(error)),
-        Ok(ProcessTask::Serve(settings)) => match load_config(settings).and_then(Pkcs11Hsm::connect) {
+        Ok(ProcessTask::Serve(settings)) => match load_config(settings).and_then(connect) {
             Err(error) => out.send::<()>(id, &Err(error)),
             Ok(hsm) => {
                 out.send(id, &Ok(hsm.identity()));
@@ -98,6 +101,8 @@ fn load_config(settings: HsmSettings) -> Result<Config, HsmError> {
         recoverable: settings.recoverable,
         mode: settings.mode,
         profile: settings.profile,
+        level: settings.level,
+        modifiable_keys: settings.modifiable_keys,
     })
 }
 
@@ -206,11 +211,7 @@ fn dispatch(hsm: &Pkcs11Hsm, request: Request<'_>, reply: Reply) -> Result<Pendi
             let status = hsm.status();
             reply.send_when_ready(async move { Ok(status.await) })
         }
-        Request::Liveness => {
-            let (hung, workers) = hsm.hung_and_total_workers();
-            let liveness = Liveness { hung: u32::try_from(hung).unwrap_or(u32::MAX), stuck: hung >= workers };
-            reply.send_when_ready(std::future::ready(Ok(liveness)))
-        }
+        Request::Liveness => reply.send_when_ready(std::future::ready(Ok(hsm.liveness()))),
         // A serving process must never replace or destroy the transfer key.
         Request::GenerateTransportKey
         | Request::GenerateTransferKey { .. }
