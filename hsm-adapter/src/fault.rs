@@ -47,6 +47,40 @@ impl Fault {
     pub fn bad_result(function: &'static str, detail: &str) -> Self {
         Self { class: FaultClass::Device, error: HsmError::Device { operation: function, code: detail.into() } }
     }
+
+    /// Whether the code may mean a broken HSM as well as a refusal or bad data.
+    pub fn is_ambiguous(&self) -> bool {
+        matches!(self.class, FaultClass::DataOrDevice | FaultClass::Unknown)
+    }
+
+    /// Reports a refusal as the lack of `feature`. Other faults stay as they are.
+    pub fn refusal_as_lack_of(self, feature: &str) -> Self {
+        match self.class {
+            FaultClass::Refused => HsmError::Unsupported { detail: format!("{feature} ({})", self.error) }.into(),
+            _ => self,
+        }
+    }
+}
+
+/// Runs a call that an HSM's policy may forbid with any code. An ambiguous error counts as a refusal only if `control`,
+/// a similar call, works and the error then returns. A passing fault therefore does not switch a feature off.
+pub fn confirm_refusal<T>(
+    call: impl Fn() -> Result<T, Fault>,
+    control: impl FnOnce() -> Result<(), Fault>,
+) -> Result<T, Fault> {
+    match call() {
+        Err(fault) if fault.is_ambiguous() => control()?,
+        outcome => return outcome,
+    }
+    call().map_err(|fault| if fault.is_ambiguous() { Fault { class: FaultClass::Refused, ..fault } } else { fault })
+}
+
+/// The result of a call, or `None` if the HSM refused it.
+pub fn unless_refused<T>(outcome: Result<T, Fault>) -> Result<Option<T>, Fault> {
+    match outcome {
+        Err(fault) if fault.class == FaultClass::Refused => Ok(None),
+        outcome => outcome.map(Some),
+    }
 }
 
 impl From<HsmError> for Fault {

@@ -7,9 +7,12 @@
 pub mod hints;
 pub mod identity;
 pub mod signing_keys;
+pub mod trial;
 
 use crate::config::Role;
+use crate::doctor::scope;
 use crate::fault::{Fault, config_error};
+use crate::raw_mechanism::by_number;
 use crate::templates::Templates;
 use cryptoki::mechanism::{Mechanism, MechanismType};
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
@@ -89,7 +92,7 @@ impl Key {
     }
 
     fn id(self) -> Attribute {
-        Attribute::Id(match self {
+        scope::id(&match self {
             Self::Identity => IDENTITY_ID.to_vec(),
             Self::Sealing(id) => id.0.to_vec(),
             Self::Kek(id) => id.0.to_vec(),
@@ -133,14 +136,14 @@ impl Key {
         let common = [
             Attribute::Class(self.class()),
             Attribute::KeyType(key_type),
-            Attribute::Token(true),
+            scope::stored(),
             Attribute::Private(true),
             Attribute::Sensitive(true),
             Attribute::Extractable(false),
             Attribute::Unwrap(can_unwrap),
             Attribute::Derive(false),
             Attribute::AllowedMechanisms(vec![mechanism]),
-            Attribute::Label(label.into()),
+            scope::label(label),
             self.id(),
         ];
         // `Modifiable(false)` must be last. SoftHSM applies an unwrapped key's attributes one by one, and accepts none
@@ -185,7 +188,9 @@ pub fn generate(session: &Session, key: Key, rules: KeyRules) -> Result<(), Faul
             template.push(Attribute::ValueLen(SECRET_KEY_BYTES.into()));
             let mechanism = match vault_key {
                 VaultKey::Wrapping(_) => Mechanism::AesKeyGen,
-                VaultKey::Index(_) => Mechanism::GenericSecretKeyGen,
+                VaultKey::Index(_) => {
+                    rules.templates.hmac_key_gen_mechanism.map_or(Mechanism::GenericSecretKeyGen, by_number)
+                }
             };
             session.generate_key(&mechanism, &template)?
         }
@@ -349,8 +354,11 @@ pub fn check_attributes(session: &Session, key: Key, handle: ObjectHandle, rules
         }
         Some(missing) => {
             let is_unwrapped = may_have_backup && generated_locally.contains(missing);
-            let hint =
-                if is_unwrapped { "; if it was made with a backup, restore the `[recovery]` section" } else { "" };
+            let hint = match missing {
+                Attribute::Modifiable(_) => "; if it was made with `modifiable_keys = true`, restore that setting",
+                _ if is_unwrapped => "; if it was made with a backup, restore the `[recovery]` section",
+                _ => "",
+            };
             let detail = format!("the HSM's {} has the wrong attributes: it should have {missing:?}{hint}", key.name());
             Err(HsmError::Configuration { detail }.into())
         }

@@ -2,35 +2,44 @@
 //!
 //! A profile is a TOML file that describes the capabilities and quirks of an HSM model.
 
-use crate::fault::{Fault, FaultClass};
+use crate::fault::{Fault, confirm_refusal, unless_refused};
 use crate::gcm;
 use crate::keys::identity;
-use crate::profile::{Capabilities, GcmIv, ProbedCapabilities, UnwrapValueLen};
+use crate::keys::trial::{session_key, test_generation, test_wrapping};
+use crate::profile::{Capabilities, GcmIv, ProbedCapabilities, Profile, UnwrapValueLen};
+use crate::raw_mechanism::CKM_AES_KEY_WRAP;
 use crate::schemes;
 use crate::selftest;
 use crate::worker_session::WorkerSession;
-use cryptoki::mechanism::Mechanism;
-use cryptoki::object::{Attribute, KeyType, ObjectClass, ObjectHandle};
+use cryptoki::object::Attribute;
 use cryptoki::session::Session;
-
-const KEY_BYTES: u64 = 32;
+use cryptoki_sys::{CKM_AES_KEY_WRAP_KWP, CKM_AES_KEY_WRAP_PAD};
 
 /// Probes the HSM, and combines the result with its profile.
 pub fn capabilities(worker: &WorkerSession) -> Result<Capabilities, Fault> {
     let token = worker.token();
     let profile = worker.profile().clone();
-    let sessions_max = token.info()?.max_rw_session_count().into();
+    let info = token.info()?;
+    let built_in = Profile::for_model(info.manufacturer_id(), info.model())?;
+    let sessions_max = info.max_rw_session_count().into();
     let _changing = worker.lock_exclusive()?;
     let session = worker.session()?;
     let gcm_iv = gcm_iv(session)?;
-    let unwrap_value_len = unwrap_value_len(session)?;
+
+    let (kw_mechanism, unwrap_value_len) = key_wrap(session, profile.kw_mechanism)?;
+    let wraps = |number: &u64| test_wrapping(session, *number).is_ok();
+    let mut kwp_numbers = built_in.kwp_mechanism.into_iter().chain([CKM_AES_KEY_WRAP_KWP, CKM_AES_KEY_WRAP_PAD]);
     let probed = ProbedCapabilities {
         gcm_iv,
         ec_point: identity::public(session)?.1,
         unwrap_value_len,
+        kw_mechanism,
+        wraps_secrets: unwrap_value_len != UnwrapValueLen::Unavailable
+            || profile.kwp_mechanism.as_ref().is_some_and(wraps),
+        unused_kwp: if profile.kwp_mechanism.is_none() { kwp_numbers.find(wraps) } else { None },
         sessions_max,
         schemes: schemes::probe(token, session, profile.templates)?,
-        self_test: selftest::run(session, gcm_iv, unwrap_value_len)?,
+        self_test: selftest::run(session, gcm_iv, kw_mechanism, unwrap_value_len)?,
     };
     Ok(Capabilities::new(profile, probed))
 }
@@ -44,71 +53,17 @@ pub fn gcm_iv(session: &Session) -> Result<GcmIv, Fault> {
     probed
 }
 
+/// Finds the number of RFC 3394. The standard one comes first, because stored keys may allow no other.
+pub fn key_wrap(session: &Session, vendors: Option<u64>) -> Result<(u64, UnwrapValueLen), Fault> {
+    match (unwrap_value_len(session, CKM_AES_KEY_WRAP)?, vendors) {
+        (UnwrapValueLen::Unavailable, Some(number)) => Ok((number, unwrap_value_len(session, number)?)),
+        (value_len, _) => Ok((CKM_AES_KEY_WRAP, value_len)),
+    }
+}
+
 /// Determines whether an unwrap template may or must contain `CKA_VALUE_LEN`, by unwrapping a test key both ways.
-pub fn unwrap_value_len(session: &Session) -> Result<UnwrapValueLen, Fault> {
-    let wrapping_key = session_key(
-        session,
-        &[
-            Attribute::Wrap(true),
-            Attribute::Unwrap(true),
-            Attribute::Encrypt(false),
-            Attribute::Decrypt(false),
-            Attribute::Sensitive(true),
-            Attribute::Extractable(false),
-        ],
-    )?;
-    let test_key = session_key(session, &[Attribute::Sensitive(true), Attribute::Extractable(true)])?;
-    let bytes = session.wrap_key(&Mechanism::AesKeyWrap, wrapping_key, test_key).map_err(Fault::from);
-    let probed = match bytes {
-        Ok(bytes) => {
-            let without = can_unwrap(session, wrapping_key, &bytes, false)?;
-            let with = can_unwrap(session, wrapping_key, &bytes, true)?;
-            Ok(match (without, with) {
-                (true, true) => UnwrapValueLen::Allowed,
-                (true, false) => UnwrapValueLen::Forbidden,
-                (false, true) => UnwrapValueLen::Required,
-                (false, false) => UnwrapValueLen::Unavailable,
-            })
-        }
-        Err(refused) if refused.class == FaultClass::Refused => Ok(UnwrapValueLen::Unavailable),
-        Err(fault) => Err(fault),
-    };
-    session.destroy_object(test_key)?;
-    session.destroy_object(wrapping_key)?;
-    probed
-}
-
-fn can_unwrap(session: &Session, key: ObjectHandle, bytes: &[u8], with_length: bool) -> Result<bool, Fault> {
-    let mut template = vec![
-        Attribute::Class(ObjectClass::SECRET_KEY),
-        Attribute::KeyType(KeyType::AES),
-        Attribute::Token(false),
-        Attribute::Private(true),
-        Attribute::Sensitive(true),
-        Attribute::Extractable(false),
-    ];
-    if with_length {
-        template.push(Attribute::ValueLen(KEY_BYTES.into()));
-    }
-    match session.unwrap_key(&Mechanism::AesKeyWrap, key, bytes, &template).map_err(Fault::from) {
-        Ok(unwrapped) => {
-            session.destroy_object(unwrapped)?;
-            Ok(true)
-        }
-        Err(refused) if refused.class == FaultClass::Refused => Ok(false),
-        failed => selftest::require_accepted(selftest::KEY_WRAP, failed.map(|_| true)),
-    }
-}
-
-/// An AES key of this session only.
-fn session_key(session: &Session, usage: &[Attribute]) -> Result<ObjectHandle, Fault> {
-    let common = [
-        Attribute::Class(ObjectClass::SECRET_KEY),
-        Attribute::KeyType(KeyType::AES),
-        Attribute::Token(false),
-        Attribute::Private(true),
-        Attribute::ValueLen(KEY_BYTES.into()),
-    ];
-    let template: Vec<_> = common.into_iter().chain(usage.iter().cloned()).collect();
-    Ok(session.generate_key(&Mechanism::AesKeyGen, &template)?)
+pub fn unwrap_value_len(session: &Session, number: u64) -> Result<UnwrapValueLen, Fault> {
+    let probe = || selftest::require_accepted(selftest::KEY_WRAP, test_wrapping(session, number));
+    let probed = unless_refused(confirm_refusal(probe, || test_generation(session)))?;
+    Ok(probed.unwrap_or(UnwrapValueLen::Unavailable))
 }

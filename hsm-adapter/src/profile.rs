@@ -2,6 +2,7 @@
 //! connection time override it.
 
 use crate::fault::config_error;
+use crate::raw_mechanism::CKM_AES_KEY_WRAP;
 use crate::templates::Templates;
 use cryptoki::object::Attribute;
 use serde::{Deserialize, Serialize};
@@ -87,9 +88,13 @@ pub struct Profile {
     pub ec_point: EcPoint,
     /// See [`UnwrapValueLen`].
     pub unwrap_value_len: UnwrapValueLen,
-    /// The number of the mechanism that implements RFC 5649, if known. `tally hsm doctor` determines it. It is not
-    /// probed when a node connects.
+    /// The vendor's number for RFC 3394, which is used if the HSM refuses `CKM_AES_KEY_WRAP`.
+    pub kw_mechanism: Option<u64>,
+    /// The number of the mechanism that implements RFC 5649, if known. `tally hsm doctor` determines it. A node makes
+    /// no backup with a number that it has only probed.
     pub kwp_mechanism: Option<u64>,
+    /// The mechanism that generates `CKK_SHA256_HMAC` keys, if the HSM computes no HMAC with generic secrets (nShield).
+    pub hmac_key_gen_mechanism: Option<u64>,
     /// Whether finalizing and reinitializing the module recovers a lost HSM.
     pub restart: bool,
     /// The attributes that the HSM accepts in templates. The default is all of them.
@@ -104,6 +109,12 @@ impl Profile {
     /// [`HsmError::Configuration`] with the line.
     pub fn parse(text: &str) -> Result<Self, HsmError> {
         toml::from_str(text).map_err(|e| config_error(format!("cannot parse the HSM's capability file: {e}")))
+    }
+
+    /// The templates, with the changes that the vendor's mechanisms need.
+    pub fn key_templates(&self) -> Templates {
+        let vendor_kw = self.kw_mechanism.is_some_and(|number| number != CKM_AES_KEY_WRAP);
+        Templates { vendor_kw, hmac_key_gen_mechanism: self.hmac_key_gen_mechanism, ..self.templates }
     }
 
     /// The built-in profile for a manufacturer and model.
@@ -128,6 +139,12 @@ pub struct ProbedCapabilities {
     pub ec_point: EcPoint,
     /// See [`UnwrapValueLen`].
     pub unwrap_value_len: UnwrapValueLen,
+    /// The number to use for RFC 3394.
+    pub kw_mechanism: u64,
+    /// Whether it wraps secret keys, with RFC 3394 or the profile's RFC 5649.
+    pub wraps_secrets: bool,
+    /// A number with which it seems to offer RFC 5649, although the profile names none.
+    pub unused_kwp: Option<u64>,
     /// The maximum number of read-write sessions, if the HSM reports one.
     pub sessions_max: Option<u64>,
     /// The signature schemes for which it can generate keys.
@@ -161,9 +178,27 @@ impl Capabilities {
         Self { profile, probed }
     }
 
+    /// What the operator should know, although the node works.
+    pub fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if self.profile.templates.modifiable_keys {
+            warnings.push("`modifiable_keys` is set: whoever has the HSM's PIN can change what its keys may do".into());
+        }
+        if let Some(number) = self.probed.unused_kwp {
+            warnings.push(format!(
+                "new signing keys get no backup, because the profile has no `kwp_mechanism`, although the HSM offers \
+                 {number:#06x}: write the profile again with `tally hsm doctor --out FILE`, and restart the node"
+            ));
+        } else if !self.probed.wraps_secrets {
+            warnings.push("the HSM wraps no keys, so new HSM keys, KEKs and token domains can have no backup".into());
+        }
+        warnings
+    }
+
     /// A human-readable, one-line summary.
     pub fn summary(&self) -> String {
-        let ProbedCapabilities { gcm_iv, ec_point, unwrap_value_len, sessions_max, schemes, self_test } = &self.probed;
+        let ProbedCapabilities { gcm_iv, ec_point, unwrap_value_len, sessions_max, schemes, self_test, .. } =
+            &self.probed;
         let lowercase = |lowercase: String| lowercase.to_ascii_lowercase();
         format!(
             "profile {} ({}), GCM IV by {}, EC point {}, unwrap length {}, KWP {}, sessions {}, restart {}, \
@@ -202,5 +237,12 @@ mod tests {
         let run: Vec<_> = all.iter().filter(|p| p.run).map(|p| p.name.as_str()).collect();
         assert_eq!(run, ["softhsm-2.6", "kryoptic-1.5"]);
         assert_eq!(Profile::for_model("ACME", "vault 1").unwrap().name, "other");
+    }
+
+    #[test]
+    fn s_4_4_no_profile_makes_keys_modifiable() {
+        let with = |setting| Profile::parse(&format!("{}templates = {{ {setting} = true }}", PROFILES[4]));
+        assert!(with("sign_recover").is_ok());
+        assert!(with("modifiable_keys").is_err());
     }
 }

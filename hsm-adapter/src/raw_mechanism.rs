@@ -4,15 +4,14 @@
     reason = "there is no other way to give `cryptoki` a number of the standard that it does not know"
 )]
 
-use cryptoki::mechanism::MechanismType;
 use cryptoki::mechanism::vendor_defined::VendorDefinedMechanism;
+use cryptoki::mechanism::{Mechanism, MechanismType};
 
-/// `CKM_AES_KEY_WRAP_KWP` of PKCS#11 3.0.
-const CKM_AES_KEY_WRAP_KWP: u64 = 0x210b;
+pub use cryptoki_sys::CKM_AES_KEY_WRAP;
 
-/// `CKM_AES_KEY_WRAP_KWP` without parameters.
-pub fn standard_kwp() -> VendorDefinedMechanism<'static> {
-    without_parameters(CKM_AES_KEY_WRAP_KWP)
+/// The mechanism with this number, as a session takes it.
+pub fn by_number(number: u64) -> Mechanism<'static> {
+    Mechanism::VendorDefined(without_parameters(number))
 }
 
 /// The mechanism with this number.

@@ -1,7 +1,7 @@
 //! Probes which signing keys an HSM can generate, using session key pairs that are destroyed afterwards.
 
-use crate::fault::{Fault, FaultClass};
-use crate::keys::signing_keys;
+use crate::fault::{Fault, confirm_refusal, unless_refused};
+use crate::keys::{identity, signing_keys};
 use crate::module::Pkcs11Token;
 use crate::templates::Templates;
 use cryptoki::context::Pkcs11;
@@ -9,25 +9,22 @@ use cryptoki::mechanism::MechanismType;
 use cryptoki::session::Session;
 use cryptoki::slot::Slot;
 use tally_domain::ExactHsmScheme;
-use tally_domain::algorithm::{Algorithm, Curve, Padding, RsaSize};
+use tally_domain::algorithm::{Algorithm, Padding, RsaSize};
 
 /// Probes the schemes that the HSM supports.
 pub fn probe(token: &Pkcs11Token, session: &Session, templates: Templates) -> Result<Vec<ExactHsmScheme>, Fault> {
     // Use the mechanism list, because SoftHSM also returns information about mechanisms that it does not allow.
     let mechanisms = token.module.context.get_mechanism_list(token.slot())?;
     let ecdsa = mechanisms.contains(&MechanismType::ECDSA);
-    let try_scheme = |scheme| signing_keys::try_signing(session, scheme, templates);
-    let p256 = ecdsa && is_supported(try_scheme(ExactHsmScheme::EcdsaP256))?;
-    let supports = |scheme| match try_scheme(scheme) {
-        // An HSM may report an unknown curve with any code (Kryoptic: `CKR_GENERAL_ERROR`). This HSM is not broken,
-        // because it has just generated a pair on another curve.
-        Err(fault) if p256 && fault.class == FaultClass::Unknown => Ok(false),
-        outcome => is_supported(outcome),
+    let supports = |scheme| {
+        // An HSM may report an unknown curve with any code (Kryoptic: `CKR_GENERAL_ERROR`).
+        let another_curve = || identity::choose_scheme(session, templates).map(drop);
+        let outcome = confirm_refusal(|| signing_keys::try_signing(session, scheme, templates), another_curve);
+        unless_refused(outcome).map(|signed| signed.is_some())
     };
     let mut schemes = Vec::new();
     for &scheme in ExactHsmScheme::ALL {
         let is_offered = match scheme.algorithm() {
-            Algorithm::Ecdsa(Curve::P256) => p256,
             Algorithm::Ecdsa(_) => ecdsa && supports(scheme)?,
             Algorithm::Ed25519 => supports(scheme)?,
             Algorithm::Rsa(size, padding) => supports_rsa(&token.module.context, token.slot(), size, padding)?,
@@ -57,12 +54,4 @@ pub fn supports_rsa(context: &Pkcs11, slot: Slot, size: RsaSize, padding: Paddin
         }
     }
     Ok(true)
-}
-
-fn is_supported(outcome: Result<(), Fault>) -> Result<bool, Fault> {
-    match outcome {
-        Ok(()) => Ok(true),
-        Err(fault) if fault.class == FaultClass::Refused => Ok(false),
-        Err(fault) => Err(fault),
-    }
 }

@@ -4,10 +4,13 @@
 use crate::fault::{Fault, FaultClass, config_error};
 use crate::gcm::{decrypt, encrypt};
 use crate::iv::IV_BYTES;
+use crate::keys::SECRET_KEY_BYTES;
+use crate::keys::trial::base_attributes;
 use crate::profile::{GcmIv, SelfTest, UnwrapValueLen};
+use crate::raw_mechanism::by_number;
 use crate::worker_session::seal::{DIGEST_BYTES, IN_HSM_MAX_BYTES};
 use cryptoki::mechanism::Mechanism;
-use cryptoki::object::{Attribute, KeyType, ObjectClass, ObjectHandle};
+use cryptoki::object::{Attribute, ObjectHandle};
 use cryptoki::session::Session;
 
 /// McGrew and Viega, "The Galois/Counter Mode of Operation", appendix B, test case 16.
@@ -49,8 +52,6 @@ const KW_WRAPPED: [u8; 40] = [
     0xdd, 0x21,
 ];
 
-const KEY_BYTES: u64 = 32;
-
 /// The mechanism's display name.
 const GCM: &str = "AES-GCM";
 
@@ -59,11 +60,11 @@ pub const KEY_WRAP: &str = "AES-KW (RFC 3394)";
 
 /// Tests the mechanisms in use, with test vectors if the HSM allows their keys to be imported. Destroys the session
 /// objects that it creates, and does not touch persistent objects.
-pub fn run(session: &Session, gcm_iv: GcmIv, value_len: UnwrapValueLen) -> Result<SelfTest, Fault> {
+pub fn run(session: &Session, gcm_iv: GcmIv, kw_number: u64, value_len: UnwrapValueLen) -> Result<SelfTest, Fault> {
     let method = with_tester(session, gcm_iv, value_len, |tester| {
         tester.gcm()?;
         tester.largest_message()?;
-        tester.key_wrap()
+        tester.key_wrap(&by_number(kw_number))
     })?;
     if method == SelfTest::RoundTrip {
         tracing::warn!("the HSM does not import keys, so it was tested with a round trip instead of test vectors");
@@ -82,8 +83,13 @@ pub fn largest_message(session: &Session, gcm_iv: GcmIv) -> Result<(), Fault> {
 }
 
 /// Tests AES-KW alone.
-pub fn key_wrap(session: &Session, gcm_iv: GcmIv, value_len: UnwrapValueLen) -> Result<SelfTest, Fault> {
-    with_tester(session, gcm_iv, value_len, |tester| tester.key_wrap())
+pub fn key_wrap(
+    session: &Session,
+    gcm_iv: GcmIv,
+    kw_number: u64,
+    value_len: UnwrapValueLen,
+) -> Result<SelfTest, Fault> {
+    with_tester(session, gcm_iv, value_len, |tester| tester.key_wrap(&by_number(kw_number)))
 }
 
 fn with_tester(
@@ -153,23 +159,21 @@ impl Tester<'_> {
     }
 
     /// Tests AES-KW, unless the HSM does not support key wrapping.
-    fn key_wrap(&mut self) -> Result<(), Fault> {
+    fn key_wrap(&mut self, mechanism: &Mechanism) -> Result<(), Fault> {
         if self.value_len == UnwrapValueLen::Unavailable {
             return Ok(());
         }
         let wrapping = self
             .create_key(&KW_KEY, &[Attribute::Wrap(true), Attribute::Unwrap(true), sensitive(), non_extractable()])?;
         let data = self.create_key(&KW_DATA, &[Attribute::Encrypt(true), sensitive(), Attribute::Extractable(true)])?;
-        let wrapped = self.session.wrap_key(&Mechanism::AesKeyWrap, wrapping, data)?;
+        let wrapped = self.session.wrap_key(mechanism, wrapping, data)?;
         if self.method == SelfTest::Vectors && wrapped != KW_WRAPPED {
             return Err(self_test_failure(KEY_WRAP));
         }
         let mut template = vec![Attribute::Decrypt(true), sensitive(), non_extractable()];
         template.extend(base_attributes());
-        template.extend(self.value_len.attribute(KEY_BYTES));
-        let unwrap = |bytes: &[u8]| {
-            self.session.unwrap_key(&Mechanism::AesKeyWrap, wrapping, bytes, &template).map_err(Fault::from)
-        };
+        template.extend(self.value_len.attribute(SECRET_KEY_BYTES));
+        let unwrap = |bytes: &[u8]| self.session.unwrap_key(mechanism, wrapping, bytes, &template).map_err(Fault::from);
         let tampered_result = unwrap(&with_flipped_bit(&wrapped));
         self.created.extend(tampered_result.as_ref().ok());
         if !is_rejected(tampered_result)? {
@@ -194,24 +198,16 @@ impl Tester<'_> {
                     self.created.push(key);
                     return Ok(key);
                 }
-                Err(refused) if refused.class == FaultClass::Refused => self.method = SelfTest::RoundTrip,
-                Err(fault) => return Err(fault),
+                Err(fault) if fault.class == FaultClass::Session => return Err(fault),
+                // A policy may refuse with any code. A broken HSM fails to generate the key too.
+                Err(_) => self.method = SelfTest::RoundTrip,
             }
         }
-        let with_length: Vec<_> = template.into_iter().chain([Attribute::ValueLen(KEY_BYTES.into())]).collect();
+        let with_length: Vec<_> = template.into_iter().chain([Attribute::ValueLen(SECRET_KEY_BYTES.into())]).collect();
         let key = self.session.generate_key(&Mechanism::AesKeyGen, &with_length)?;
         self.created.push(key);
         Ok(key)
     }
-}
-
-fn base_attributes() -> [Attribute; 4] {
-    [
-        Attribute::Class(ObjectClass::SECRET_KEY),
-        Attribute::KeyType(KeyType::AES),
-        Attribute::Token(false),
-        Attribute::Private(true),
-    ]
 }
 
 fn sensitive() -> Attribute {

@@ -11,6 +11,9 @@ use tally_domain::dsse::VerifyingKey;
 use tally_domain::{Digest, ExactHsmScheme, HsmScheme, PublicKey};
 use tally_ports::hsm::ObjectId;
 
+const ONLY_MODIFIABLE: &str = "the HSM refuses CKA_MODIFIABLE = false: if you accept that whoever has its PIN can \
+    change what its keys may do, set `modifiable_keys = true` in its section of the node's configuration";
+
 /// Chooses the scheme of a new identity key by trying it. The mechanism list is not reliable, because an HSM's mode may
 /// forbid a listed mechanism.
 pub fn choose_scheme(session: &Session, templates: Templates) -> Result<ExactHsmScheme, Fault> {
@@ -21,7 +24,12 @@ pub fn choose_scheme(session: &Session, templates: Templates) -> Result<ExactHsm
     }
     match signing_keys::try_signing(session, ExactHsmScheme::EcdsaP256, templates) {
         Err(fault) if fault.class == FaultClass::Refused => Err(match signing_keys::probe_templates(session)? {
-            Some(probed) if probed != templates && probed != Templates::STANDARD => profile_mismatch(probed),
+            Some(probed) if probed.modifiable_keys && !templates.modifiable_keys => {
+                config_error(ONLY_MODIFIABLE.into()).into()
+            }
+            Some(probed) if !templates.rejected_attributes().contains(&probed.rejected_attributes()) => {
+                profile_mismatch(probed)
+            }
             _ => fault,
         }),
         outcome => outcome.map(|()| ExactHsmScheme::EcdsaP256),

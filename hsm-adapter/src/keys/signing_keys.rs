@@ -1,7 +1,8 @@
 //! Clients' HSM signing keys: their templates, their signing mechanisms, and reading their public keys. Callers must
 //! hold the exclusive object lock (see `gate`), except when signing.
 
-use crate::fault::{Fault, FaultClass, config_error};
+use crate::doctor::scope;
+use crate::fault::{Fault, config_error, unless_refused};
 use crate::keys::Key;
 use crate::templates::Templates;
 use cryptoki::mechanism::eddsa::{EddsaParams, EddsaSignatureScheme};
@@ -29,7 +30,7 @@ const SECP256K1_PARAMS: [u8; 7] = [0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x0a];
 const ED25519_PARAMS: [u8; 5] = [0x06, 0x03, 0x2b, 0x65, 0x70];
 
 /// 65537.
-pub(super) const RSA_EXPONENT: [u8; 3] = [1, 0, 1];
+pub const RSA_EXPONENT: [u8; 3] = [1, 0, 1];
 
 /// DER headers of octet strings of 97, 65 and 32 bytes. Some HSMs put one before a point, as PKCS#11 specifies for
 /// Weierstrass curves, and some do not.
@@ -95,14 +96,14 @@ pub fn templates(
 pub fn public_template(label: &str, id: ObjectId, scheme: ExactHsmScheme) -> (Mechanism<'static>, Vec<Attribute>) {
     let (mechanism, key_params) = key_params(scheme);
     let mut public = vec![
-        Attribute::Token(true),
+        scope::stored(),
         Attribute::Private(false),
         Attribute::Modifiable(false),
         Attribute::Verify(true),
         Attribute::Encrypt(false),
         Attribute::Wrap(false),
-        Attribute::Label(label.into()),
-        Attribute::Id(id.0.to_vec()),
+        scope::label(label),
+        scope::id(&id.0),
     ];
     public.extend(key_params);
     (mechanism, public)
@@ -186,7 +187,7 @@ pub fn read_public_key(session: &Session, id: ObjectId, scheme: ExactHsmScheme) 
 
 /// Finds the HSM's public keys with this ID.
 pub fn find_public_keys(session: &Session, id: ObjectId) -> Result<Vec<ObjectHandle>, Fault> {
-    Ok(session.find_objects(&[Attribute::Class(ObjectClass::PUBLIC_KEY), Attribute::Id(id.0.to_vec())])?)
+    Ok(session.find_objects(&[Attribute::Class(ObjectClass::PUBLIC_KEY), scope::id(&id.0)])?)
 }
 
 /// Signs a digest or, for Ed25519, the message itself.
@@ -219,20 +220,24 @@ pub fn raw_point(point: &[u8]) -> Vec<u8> {
 
 /// Probes which attributes the HSM accepts, using session key pairs. Returns `None` if it generates no pair at all.
 pub fn probe_templates(session: &Session) -> Result<Option<Templates>, Fault> {
-    for scheme in [ExactHsmScheme::EcdsaP256, ExactHsmScheme::Ed25519] {
-        let accepts = |templates| match with_trial_key_pair(session, scheme, templates, |_| Ok(())) {
-            Err(fault) if fault.class == FaultClass::Refused => Ok(false),
-            outcome => outcome.map(|()| true),
-        };
-        if accepts(Templates::STANDARD)? {
-            return Ok(Some(Templates::STANDARD));
-        }
-        if accepts(Templates::MINIMAL)? {
-            return Ok(Some(Templates {
-                public_objects: accepts(Templates { public_objects: true, ..Templates::MINIMAL })?,
-                sign_recover: accepts(Templates { sign_recover: true, ..Templates::MINIMAL })?,
-                allowed_mechanisms: accepts(Templates { allowed_mechanisms: true, ..Templates::MINIMAL })?,
-            }));
+    for modifiable_keys in [false, true] {
+        let standard = Templates { modifiable_keys, ..Templates::STANDARD };
+        let minimal = Templates { modifiable_keys, ..Templates::MINIMAL };
+        for scheme in [ExactHsmScheme::EcdsaP256, ExactHsmScheme::Ed25519] {
+            let accepts = |templates| {
+                unless_refused(with_trial_key_pair(session, scheme, templates, |_| Ok(()))).map(|pair| pair.is_some())
+            };
+            if accepts(standard)? {
+                return Ok(Some(standard));
+            }
+            if accepts(minimal)? {
+                return Ok(Some(Templates {
+                    public_objects: accepts(Templates { public_objects: true, ..minimal })?,
+                    sign_recover: accepts(Templates { sign_recover: true, ..minimal })?,
+                    allowed_mechanisms: accepts(Templates { allowed_mechanisms: true, ..minimal })?,
+                    ..minimal
+                }));
+            }
         }
     }
     Ok(None)

@@ -6,17 +6,18 @@
 //! transfer key is an AES key that a node's primary and standby HSMs share. Other keys are wrapped under it to be
 //! copied from the primary to the standby.
 
-use super::transfer::{RSA_EXPONENT, oaep};
+mod restore;
+
+use super::transfer::oaep;
 use super::{WorkerSession, seal};
 use crate::config::Role;
-use crate::fault::{Fault, FaultClass, config_error};
-use crate::keys::{Key, SECRET_KEY_BYTES, signing_keys, verify_or_destroy};
-use crate::profile::UnwrapValueLen;
-use crate::raw_mechanism::without_parameters;
+use crate::fault::{Fault, config_error, confirm_refusal};
+use crate::keys::{Key, SECRET_KEY_BYTES, signing_keys, trial, verify_or_destroy};
+use crate::raw_mechanism::by_number;
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, KeyType, ObjectClass, ObjectHandle};
 use std::cell::RefCell;
-use tally_domain::{ExactHsmScheme, HsmPublicKey, SecretBytes};
+use tally_domain::{HsmPublicKey, SecretBytes};
 use tally_ports::hsm::{HomeKey, HsmError, InstalledKey, KeyCheckValue, ObjectId, RecoverableKey};
 
 /// Size of the RSA key used to import a carrier key, because HSMs in FIPS mode do not import plaintext keys. The
@@ -26,6 +27,9 @@ const IMPORT_RSA_BITS: u64 = 2048;
 /// `CKA_ID` of a temporary key pair that exists only until it is wrapped. If it had the stored key's ID, a search would
 /// find two keys.
 pub(super) const TEMPORARY_ID: ObjectId = ObjectId(*b"tally-to-be-kept");
+
+/// The mechanism that carries a carrier key, for errors.
+const OAEP: &str = "key transport by RSA-OAEP with SHA-1, which backups need";
 
 /// Temporary session objects, destroyed when the operation ends.
 pub(super) type Temporaries = Vec<ObjectHandle>;
@@ -53,26 +57,13 @@ impl WorkerSession {
             let created =
                 RecoverableKey { installed, public_key, carrier: self.export_carrier(modulus, carrier)?, wrapped };
             saved_backup.replace(Some(created.clone()));
-            self.install(key, carrier, &created.wrapped).map(|()| created)
+            self.install(key, &self.wrapping_mechanism(key)?, carrier, &created.wrapped).map(|()| created)
         })?;
         created.installed.check_value = self.test_stored_key(key)?;
         if let (Key::Signing(id, _), Some(public)) = (key, &created.public_key) {
             self.check_key_pair(id, public)?;
         }
         Ok(created)
-    }
-
-    /// Restores a key from its backup, unless the HSM already has it.
-    pub fn restore(&self, home_key: HomeKey, carrier: &SecretBytes, wrapped: &[u8]) -> Result<InstalledKey, Fault> {
-        let key = Key::from(home_key);
-        let transfer = self.with_temporaries(key, |temporaries| {
-            let carrier = self.import_carrier(temporaries, carrier)?;
-            if self.find(key)?.is_none() {
-                self.install(key, carrier, wrapped)?;
-            }
-            self.wrap_for_standby(temporaries, key, carrier, wrapped)
-        })?;
-        Ok(InstalledKey { check_value: self.test_stored_key(key)?, wrapped_for_standby: transfer })
     }
 
     /// Runs `work` under the exclusive object lock, and destroys its temporary objects whatever the outcome.
@@ -87,9 +78,7 @@ impl WorkerSession {
             )
             .into());
         }
-        if let Key::Signing(_, scheme) = key {
-            self.require_scheme(scheme)?;
-        }
+        self.require_support(key)?;
         let _changing = self.lock_exclusive()?;
         self.require_identity_key(key)?;
         let session = self.session()?;
@@ -109,7 +98,11 @@ impl WorkerSession {
     ) -> Result<ObjectHandle, Fault> {
         let mut template = temporary_key_template(is_carrier);
         template.push(Attribute::ValueLen(SECRET_KEY_BYTES.into()));
-        Ok(self.session()?.generate_key(&Mechanism::AesKeyGen, &template).inspect(|key| temporaries.push(*key))?)
+        let session = self.session()?;
+        let generate = || Ok(session.generate_key(&Mechanism::AesKeyGen, &template)?);
+        confirm_refusal(generate, || trial::test_generation(session))
+            .inspect(|key| temporaries.push(*key))
+            .map_err(|e| e.refusal_as_lack_of("extractable session keys, which a backup needs"))
     }
 
     /// Generates a session key. Returns it wrapped under the carrier, with its public key if it has one.
@@ -120,37 +113,67 @@ impl WorkerSession {
         carrier: ObjectHandle,
     ) -> Result<(Vec<u8>, Option<HsmPublicKey>), Fault> {
         let session = self.session()?;
-        let wrapping = self.wrapping_mechanism(key)?;
+        // Fail before an RSA key is generated in vain.
+        self.wrapping_mechanism(key)?;
         let Key::Signing(_, scheme) = key else {
-            return Ok((session.wrap_key(&wrapping, carrier, self.generate_temporary(temporaries, false)?)?, None));
+            return Ok((self.export(key, carrier, self.generate_temporary(temporaries, false)?)?, None));
         };
         let (mechanism, mut public, mut private) = signing_keys::templates(TEMPORARY_ID, scheme, self.templates());
         public.iter_mut().chain(&mut private).for_each(make_temporary);
-        let map_refusal = |error| match Fault::from(error) {
-            Fault { class: FaultClass::Refused, .. } => not_exportable(scheme),
-            fault => fault,
-        };
-        let (public, private) = session.generate_key_pair(&mechanism, &public, &private).map_err(map_refusal)?;
+        let generate = || Ok(session.generate_key_pair(&mechanism, &public, &private)?);
+        let (public, private) =
+            confirm_refusal(generate, || signing_keys::try_signing(session, scheme, self.templates()))
+                .map_err(|e| e.refusal_as_lack_of(&backup_of(key)))?;
         temporaries.extend([private, public]);
-        let wrapped = session.wrap_key(&wrapping, carrier, private).map_err(map_refusal)?;
+        let wrapped = self.export(key, carrier, private)?;
         Ok((wrapped, Some(signing_keys::read_public_key(session, TEMPORARY_ID, scheme)?)))
     }
 
     /// Chooses the wrapping mechanism. A PKCS #8 key can have any length, so it needs the padding of RFC 5649. An HSM
-    /// without `CKM_AES_KEY_WRAP` (AWS CloudHSM) uses its padded mechanism for secret keys too.
+    /// without RFC 3394 uses its padded mechanism for secret keys too.
     pub(super) fn wrapping_mechanism(&self, key: Key) -> Result<Mechanism<'static>, Fault> {
-        let kwp_mechanism =
-            self.profile().kwp_mechanism.map(|number| Mechanism::VendorDefined(without_parameters(number)));
-        if let Key::Signing(_, scheme) = key {
-            return kwp_mechanism.ok_or_else(|| not_exportable(scheme));
-        }
-        let lacks_kw = self.profile().unwrap_value_len == UnwrapValueLen::Unavailable;
-        Ok(kwp_mechanism.filter(|_| lacks_kw).unwrap_or(Mechanism::AesKeyWrap))
+        let number = if matches!(key, Key::Signing(..)) {
+            self.profile().kwp_mechanism
+        } else {
+            Some(self.number_for_secrets())
+        };
+        number.map(by_number).ok_or_else(|| no_kwp(key))
     }
 
-    pub(super) fn install(&self, key: Key, carrier: ObjectHandle, wrapped: &[u8]) -> Result<(), Fault> {
-        self.check_deadline()?;
-        let stored = self.unwrap_as(key, &self.wrapping_mechanism(key)?, carrier, wrapped)?;
+    fn number_for_secrets(&self) -> u64 {
+        self.profile().kwp_mechanism.filter(|_| !self.has_kw()).unwrap_or(self.kw_number())
+    }
+
+    /// Fails unless the HSM wraps and unwraps as it did when the node connected.
+    pub(super) fn test_wrapping(&self) -> Result<(), Fault> {
+        if self.shared.capabilities.get().is_some_and(|c| !c.probed.wraps_secrets) {
+            return trial::test_generation(self.session()?);
+        }
+        trial::test_wrapping(self.session()?, self.number_for_secrets()).map(drop)
+    }
+
+    /// Wraps the session object that stands for `key` under the carrier.
+    pub(super) fn export(&self, key: Key, carrier: ObjectHandle, object: ObjectHandle) -> Result<Vec<u8>, Fault> {
+        let mechanism = self.wrapping_mechanism(key)?;
+        let wrap = || Ok(self.session()?.wrap_key(&mechanism, carrier, object)?);
+        confirm_refusal(wrap, || self.test_wrapping()).map_err(|e| e.refusal_as_lack_of(&backup_of(key)))
+    }
+
+    /// Stores a key that the HSM does not have yet.
+    pub(super) fn install(
+        &self,
+        key: Key,
+        mechanism: &Mechanism,
+        carrier: ObjectHandle,
+        wrapped: &[u8],
+    ) -> Result<(), Fault> {
+        let store = || {
+            self.check_deadline()?;
+            // The first call may have stored it, and lost only its reply.
+            self.find(key)?.map_or_else(|| self.unwrap_as(key, mechanism, carrier, wrapped), Ok)
+        };
+        let stored = confirm_refusal(store, || self.test_wrapping())
+            .map_err(|e| e.refusal_as_lack_of(&format!("unwrapping {}", backup_of(key))))?;
         verify_or_destroy(self.session()?, key, stored, self.rules())
     }
 
@@ -166,31 +189,32 @@ impl WorkerSession {
             return Ok(None);
         }
         let template: Vec<_> = temporary_key_template(false).into_iter().chain(self.value_len_attribute()).collect();
-        let unwrapped = self.session()?.unwrap_key(&Mechanism::AesKeyWrap, carrier, wrapped, &template)?;
+        let unwrapped = self.session()?.unwrap_key(&self.kw(), carrier, wrapped, &template)?;
         temporaries.push(unwrapped);
         self.wrap_under_transfer_key(unwrapped).map(Some)
     }
 
     /// Encrypts a carrier key to the recovery key.
     pub(super) fn export_carrier(&self, modulus: &[u8], carrier: ObjectHandle) -> Result<Vec<u8>, Fault> {
-        let encrypted = self.wrap_for_rsa_key(modulus, carrier)?;
+        let encrypted = self.wrap_for_rsa_key(modulus, carrier).map_err(|e| e.refusal_as_lack_of(OAEP))?;
         if encrypted.len() != modulus.len() {
             return Err(Fault::bad_result("C_WrapKey", "an unexpected output length"));
         }
         Ok(encrypted)
     }
 
-    fn import_carrier(&self, temporaries: &mut Temporaries, carrier: &SecretBytes) -> Result<ObjectHandle, Fault> {
-        if carrier.len() as u64 != SECRET_KEY_BYTES {
-            return Err(HsmError::Integrity.into());
-        }
+    pub(crate) fn import_carrier(
+        &self,
+        temporaries: &mut Temporaries,
+        carrier: &SecretBytes,
+    ) -> Result<ObjectHandle, Fault> {
         let public = [
             Attribute::Token(false),
             Attribute::Encrypt(true),
             Attribute::Wrap(false),
             Attribute::Verify(false),
             Attribute::ModulusBits(IMPORT_RSA_BITS.into()),
-            Attribute::PublicExponent(RSA_EXPONENT.to_vec()),
+            Attribute::PublicExponent(signing_keys::RSA_EXPONENT.to_vec()),
         ];
         let session = self.session()?;
         let oaep = Mechanism::RsaPkcsOaep(oaep());
@@ -247,6 +271,14 @@ pub(super) fn make_temporary(attribute: &mut Attribute) {
     }
 }
 
-fn not_exportable(scheme: ExactHsmScheme) -> Fault {
-    HsmError::Unsupported { detail: format!("a backup of {scheme} keys") }.into()
+/// Names a key's kind of backup, for errors.
+fn backup_of(key: Key) -> String {
+    match key {
+        Key::Signing(_, scheme) => format!("a backup of {scheme} keys with AES-KWP"),
+        _ => "a backup of secret keys with AES-KW or AES-KWP".into(),
+    }
+}
+
+fn no_kwp(key: Key) -> Fault {
+    HsmError::Unsupported { detail: format!("{}: its profile has no `kwp_mechanism`", backup_of(key)) }.into()
 }

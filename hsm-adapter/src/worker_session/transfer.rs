@@ -6,18 +6,14 @@ use crate::config::Role;
 use crate::fault::{Fault, FaultClass, config_error};
 use crate::gcm;
 use crate::iv::IV_BYTES;
-use crate::keys::{Key, SECRET_KEY_BYTES, transport_public_template, verify_or_destroy};
+use crate::keys::trial::WRAPPED_BYTES;
+use crate::keys::{Key, SECRET_KEY_BYTES, signing_keys, transport_public_template, verify_or_destroy};
 use crate::profile::{GcmIv, UnwrapValueLen};
+use crate::raw_mechanism::{CKM_AES_KEY_WRAP, by_number};
 use cryptoki::mechanism::rsa::{PkcsMgfType, PkcsOaepParams, PkcsOaepSource};
 use cryptoki::mechanism::{Mechanism, MechanismType};
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
 use tally_ports::hsm::HsmError;
-
-/// A 256-bit key under AES-KW.
-const WRAPPED_BYTES: usize = 40;
-
-/// 65537.
-pub(super) const RSA_EXPONENT: [u8; 3] = [1, 0, 1];
 
 /// Test plaintext, encrypted to prove that two HSMs hold the same transfer key. Not secret.
 const PROOF_PLAINTEXT: &[u8] = b"tally/v1/transfer-proof";
@@ -170,7 +166,7 @@ impl WorkerSession {
         if wrapped.len() != WRAPPED_BYTES {
             return Err(HsmError::Integrity.into());
         }
-        let unwrapped = self.unwrap_as(key, &Mechanism::AesKeyWrap, self.transfer_key()?, wrapped);
+        let unwrapped = self.unwrap_as(key, &self.kw(), self.transfer_key()?, wrapped);
         match unwrapped {
             Ok(unwrapped) => verify_or_destroy(self.session()?, key, unwrapped, self.rules()),
             // The call may have succeeded, with only its reply lost.
@@ -205,7 +201,7 @@ impl WorkerSession {
     }
 
     pub(super) fn wrap_under_transfer_key(&self, key: ObjectHandle) -> Result<Vec<u8>, Fault> {
-        let wrapped = self.session()?.wrap_key(&Mechanism::AesKeyWrap, self.transfer_key()?, key)?;
+        let wrapped = self.session()?.wrap_key(&self.kw(), self.transfer_key()?, key)?;
         if wrapped.len() == WRAPPED_BYTES {
             Ok(wrapped)
         } else {
@@ -222,7 +218,7 @@ impl WorkerSession {
             Attribute::Token(false),
             Attribute::Wrap(true),
             Attribute::Modulus(modulus.to_vec()),
-            Attribute::PublicExponent(RSA_EXPONENT.to_vec()),
+            Attribute::PublicExponent(signing_keys::RSA_EXPONENT.to_vec()),
         ];
         let public = session.create_object(&public)?;
         let wrapped = session.wrap_key(&Mechanism::RsaPkcsOaep(oaep()), public, key);
@@ -242,7 +238,7 @@ impl WorkerSession {
             Attribute::Decrypt(true),
         ];
         template.extend(self.value_len_attribute());
-        Ok(self.session()?.unwrap_key(&Mechanism::AesKeyWrap, self.transfer_key()?, wrapped, &template)?)
+        Ok(self.session()?.unwrap_key(&self.kw(), self.transfer_key()?, wrapped, &template)?)
     }
 
     /// Unwraps a key. The template states every attribute, because defaults differ between HSMs.
@@ -256,6 +252,19 @@ impl WorkerSession {
         let length = self.value_len_attribute().filter(|_| !matches!(key, Key::Signing(..)));
         let template = self.templates().adapt(length.into_iter().chain(key.attributes()));
         Ok(self.session()?.unwrap_key(mechanism, unwrapping_key, wrapped, &template)?)
+    }
+
+    /// AES-KW (RFC 3394), by this HSM's number for it.
+    pub(super) fn kw(&self) -> Mechanism<'static> {
+        by_number(self.kw_number())
+    }
+
+    pub(super) fn kw_number(&self) -> u64 {
+        self.shared.capabilities.get().map_or(CKM_AES_KEY_WRAP, |c| c.probed.kw_mechanism)
+    }
+
+    pub(super) fn has_kw(&self) -> bool {
+        self.shared.capabilities.get().is_none_or(|c| c.probed.unwrap_value_len != UnwrapValueLen::Unavailable)
     }
 
     pub(super) fn value_len_attribute(&self) -> Option<Attribute> {

@@ -7,11 +7,13 @@
 
 use super::{Attempt, WorkerSession};
 use crate::config::Role;
+use crate::doctor::scope;
 use crate::fault::{Fault, FaultClass, config_error};
 use crate::gcm;
 use crate::iv::IV_BYTES;
+use crate::keys::trial::WRAPPED_BYTES;
 use crate::keys::{Key, SECRET_KEY_BYTES};
-use crate::profile::{GcmIv, UnwrapValueLen};
+use crate::profile::GcmIv;
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, KeyType, ObjectClass, ObjectHandle};
 use cryptoki::session::Session;
@@ -30,9 +32,6 @@ const STRICT_LABEL: &str = "tally-strict";
 
 /// Maximum number of data keys cached per session. A network HSM can hold a few hundred session objects.
 const STRICT_KEYS_MAX: usize = 32;
-
-/// A 256-bit key under AES-KW.
-const WRAPPED_BYTES: usize = 40;
 
 /// Test input, encrypted or authenticated to check that a key works. Not secret.
 const PROBE: &[u8] = b"tally/v1/vault-probe";
@@ -70,13 +69,7 @@ impl WorkerSession {
         attempt: Attempt,
         wrapped_for_standby: &OnceLock<Vec<u8>>,
     ) -> Result<Option<Vec<u8>>, Fault> {
-        let supports_key_wrap =
-            self.shared.capabilities.get().is_none_or(|c| c.probed.unwrap_value_len != UnwrapValueLen::Unavailable);
-        if !supports_key_wrap && matches!(key, VaultKey::Wrapping(_)) {
-            return Err(
-                HsmError::Unsupported { detail: "CKM_AES_KEY_WRAP, which strict token domains need".into() }.into()
-            );
-        }
+        self.require_support(Key::Vault(key))?;
         match self.role() {
             Role::Only => self.create_key(Key::Vault(key), attempt)?,
             Role::Primary => self.create_replicable(Key::Vault(key), wrapped_for_standby)?,
@@ -85,6 +78,17 @@ impl WorkerSession {
             }
         }
         Ok(wrapped_for_standby.get().cloned())
+    }
+
+    /// Refuses a key that this HSM could store but not use.
+    pub(super) fn require_support(&self, key: Key) -> Result<(), Fault> {
+        match key {
+            Key::Signing(_, scheme) => self.require_scheme(scheme),
+            Key::Vault(VaultKey::Wrapping(_)) if !self.has_kw() => {
+                Err(HsmError::Unsupported { detail: "CKM_AES_KEY_WRAP, which strict token domains need".into() }.into())
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Imports a key that the primary HSM created.
@@ -157,7 +161,7 @@ impl WorkerSession {
     pub(super) fn test_vault_key(&self, session: &Session, key: VaultKey, handle: ObjectHandle) -> Result<(), Fault> {
         match key {
             VaultKey::Index(_) => {
-                let one = hmac(session, handle, PROBE)?;
+                let one = hmac(session, handle, PROBE).map_err(|e| e.refusal_as_lack_of("CKM_SHA256_HMAC"))?;
                 let again = hmac(session, handle, PROBE)?;
                 if one == again {
                     Ok(())
@@ -171,14 +175,10 @@ impl WorkerSession {
 
     fn test_wrapping_key(&self, session: &Session, handle: ObjectHandle) -> Result<(), Fault> {
         let generated = session.generate_key(&Mechanism::AesKeyGen, &extractable_template(true))?;
-        let wrapped = session.wrap_key(&Mechanism::AesKeyWrap, handle, generated);
+        let wrapped = session.wrap_key(&self.kw(), handle, generated);
         session.destroy_object(generated)?;
-        let round_trip = session.unwrap_key(
-            &Mechanism::AesKeyWrap,
-            handle,
-            &wrapped?,
-            &self.unwrap_template(&non_extractable_template()),
-        )?;
+        let round_trip =
+            session.unwrap_key(&self.kw(), handle, &wrapped?, &self.unwrap_template(&non_extractable_template()))?;
         Ok(session.destroy_object(round_trip)?)
     }
 
@@ -236,7 +236,7 @@ impl WorkerSession {
         }
         let kek = self.wrapping_key(key.kek)?;
         let template = self.unwrap_template(template);
-        let unwrap = || Ok(self.session()?.unwrap_key(&Mechanism::AesKeyWrap, kek, &key.wrapped, &template)?);
+        let unwrap = || Ok(self.session()?.unwrap_key(&self.kw(), kek, &key.wrapped, &template)?);
         match unwrap() {
             // Either the data or the HSM is faulty. If the KEK-W works for another key and fails here again, it is the
             // data (S-4.2).
@@ -255,7 +255,7 @@ impl WorkerSession {
     /// copy. The caller must hold the exclusive object lock.
     fn wrap_and_destroy(&self, kek: KekId, key: ObjectHandle) -> Result<Vec<u8>, Fault> {
         let session = self.session()?;
-        let wrapped = self.wrapping_key(kek).and_then(|kek| Ok(session.wrap_key(&Mechanism::AesKeyWrap, kek, key)?));
+        let wrapped = self.wrapping_key(kek).and_then(|kek| Ok(session.wrap_key(&self.kw(), kek, key)?));
         session.destroy_object(key)?;
         let result = StrictKey { kek, wrapped: wrapped? };
         let unwrapped =
@@ -273,9 +273,8 @@ impl WorkerSession {
     }
 
     fn unwrap_template(&self, attributes: &[Attribute]) -> Vec<Attribute> {
-        let mode = self.shared.capabilities.get().map_or(UnwrapValueLen::Forbidden, |c| c.probed.unwrap_value_len);
         let class = [Attribute::Class(ObjectClass::SECRET_KEY), Attribute::KeyType(KeyType::AES)];
-        let length = mode.attribute(SECRET_KEY_BYTES);
+        let length = self.value_len_attribute();
         let rest = attributes.iter().filter(|a| !matches!(a, Attribute::ValueLen(_))).cloned();
         class.into_iter().chain(length).chain(rest).collect()
     }
@@ -357,7 +356,7 @@ fn session_key_template(usage: &[Attribute]) -> Vec<Attribute> {
 }
 
 fn label() -> Attribute {
-    Attribute::Label(STRICT_LABEL.into())
+    scope::label(STRICT_LABEL)
 }
 
 fn check_row_count(rows: usize) -> Result<(), Fault> {
