@@ -7,8 +7,11 @@
 //! | IV of AES-GCM | takes none; appends 16 bytes of its own | takes 12 zeros, and overwrites them |
 //! | data of AES-GCM | | 16 KB at most |
 //! | handles | by session, as in an HA group | by session |
-//! | templates | no secret key by value (assumed); unwrapping needs `CKA_VALUE_LEN` | no `CKA_PRIVATE = false`, `CKA_SIGN_RECOVER` or `CKA_ALLOWED_MECHANISMS` |
-//! | `CKM_AES_KEY_WRAP` | | none |
+//! | templates | no secret key by value; unwrapping needs `CKA_VALUE_LEN` | no `CKA_PRIVATE = false`, `CKA_MODIFIABLE = false`, `CKA_SIGN_RECOVER` or `CKA_ALLOWED_MECHANISMS`; unwrapping takes no `CKA_VALUE_LEN` |
+//! | RFC 3394 and RFC 5649 | only under the vendor's numbers | only under the vendor's numbers |
+//! | wrapping of private keys | only as `luna-7-fips-export`, a partition for key export | |
+//!
+//! `habits` names the sources of the restrictions that it implements.
 //!
 //! Each function here implements the PKCS#11 function of the same name and has the same safety contract. Its pointers
 //! come from the host, and must be valid as the standard requires. `table` calls them one at a time.
@@ -16,10 +19,13 @@
 //! The host is the program that has loaded this library. The real module is the PKCS#11 library that calls are
 //! forwarded to.
 
-/// Calls the real module, and returns from the caller unless that succeeds.
+/// Calls the real module with the habits in force, and returns from the caller unless that succeeds.
 macro_rules! real {
     ($name:ident($($argument:expr),*)) => {
-        match crate::table::real().and_then(|r| r.$name).map_or(CKR_FUNCTION_NOT_SUPPORTED, |f| f($($argument),*)) {
+        match crate::habits::function_table()
+            .and_then(|r| r.$name)
+            .map_or(CKR_FUNCTION_NOT_SUPPORTED, |f| f($($argument),*))
+        {
             CKR_OK => CKR_OK,
             failed => return failed,
         }
@@ -29,9 +35,24 @@ macro_rules! real {
 mod gcm;
 mod objects;
 
+use crate::habits::{Export, Habits};
 use cryptoki_sys::*;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+
+/// The numbers are `CKM_AES_KW` and `CKM_AES_KWP` of Thales's headers.
+const LUNA: Habits = Habits {
+    plain_key_refusal: Some(CKR_TEMPLATE_INCONSISTENT),
+    export: Export::SecretKeys,
+    kw: Some(0x8000_0170),
+    kwp: Some(0x8000_0171),
+    ..Habits::NONE
+};
+
+/// The numbers are `CKM_CLOUDHSM_AES_KEY_WRAP_NO_PAD` and `_ZERO_PAD` of AWS's `cloudhsm_pkcs11_vendor_defs.h`. The user
+/// guide's "Supported mechanisms" lists no standard number for either.
+const CLOUDHSM: Habits =
+    Habits { only_modifiable: true, kw: Some(0x8000_2109), kwp: Some(0x8000_216F), ..Habits::NONE };
 
 static SESSIONS: Mutex<BTreeMap<CK_SESSION_HANDLE, Session>> = Mutex::new(BTreeMap::new());
 
@@ -54,10 +75,12 @@ struct Session {
 }
 
 impl Device {
-    pub fn parse(name: &str) -> Option<Self> {
+    /// The device of this name, and its habits.
+    pub fn parse(name: &str) -> Option<(Self, Habits)> {
         match name {
-            "luna-7-fips" => Some(Self::LunaFips),
-            "cloudhsm-5" => Some(Self::CloudHsm),
+            "luna-7-fips" => Some((Self::LunaFips, LUNA)),
+            "luna-7-fips-export" => Some((Self::LunaFips, Habits { export: Export::All, ..LUNA })),
+            "cloudhsm-5" => Some((Self::CloudHsm, CLOUDHSM)),
             _ => None,
         }
     }
@@ -119,16 +142,12 @@ fn to_emulated_handle(session: CK_SESSION_HANDLE, handle: &mut CK_OBJECT_HANDLE)
 }
 
 fn is_unsupported(mechanism: &CK_MECHANISM) -> bool {
-    match mechanism.mechanism {
-        CKM_EDDSA | CKM_EC_EDWARDS_KEY_PAIR_GEN => true,
-        CKM_AES_KEY_WRAP | CKM_AES_KEY_WRAP_PAD => Device::CloudHsm.is_emulated(),
-        _ => false,
-    }
+    matches!(mechanism.mechanism, CKM_EDDSA | CKM_EC_EDWARDS_KEY_PAIR_GEN)
 }
 
 /// # Safety
 /// `pointer` is null, or points to `count` items that outlive the call.
-unsafe fn slice_from_raw<'a, T>(pointer: *mut T, count: CK_ULONG) -> &'a mut [T] {
+pub unsafe fn slice_from_raw<'a, T>(pointer: *mut T, count: CK_ULONG) -> &'a mut [T] {
     // SAFETY: by this function's contract.
     if pointer.is_null() { &mut [] } else { unsafe { std::slice::from_raw_parts_mut(pointer, count as usize) } }
 }

@@ -3,7 +3,8 @@
 //!
 //! ```text
 //! FUNCTION|* [rv=0x30] [delay_ms=50] [hang] [count=N] [skip=N] [close_all=SLOT] [after] [flip] [crash]
-//! device luna-7-fips|cloudhsm-5
+//! device luna-7-fips|luna-7-fips-export|cloudhsm-5
+//! habit NAME [NUMBER]
 //! ```
 //!
 //! `rv` is returned instead of making the call. With `after`, the call is made first, which simulates a lost reply.
@@ -14,15 +15,16 @@
 //!
 //! The first matching rule applies. A line that cannot be parsed makes every call fail with [`UNREADABLE`]. If
 //! `P11FAULT_LOG` names a file, the name of each faulted function is appended to it. A `device` line makes the real
-//! module emulate that device (see the `device` module).
+//! module emulate that device (see the `device` module), and each `habit` line adds one habit (see `habits`).
 //!
 //! The module offers the PKCS#11 2.40 interface through `C_GetFunctionList`. Use it only in tests.
 #![expect(
     unsafe_code,
-    reason = "a C interface is called and offered; the unsafe part is `table`, `output` and `device`"
+    reason = "a C interface is called and offered; the unsafe part is `table`, `output`, `habits` and `device`"
 )]
 
 mod device;
+mod habits;
 mod output;
 mod rules;
 mod table;

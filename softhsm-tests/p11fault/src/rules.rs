@@ -1,6 +1,7 @@
 //! Parses the rules file and finds the rule that applies to a call.
 
 use crate::device::Device;
+use crate::habits::Habits;
 use cryptoki_sys::{CK_RV, CK_SLOT_ID};
 use parking_lot::Mutex;
 use std::fs;
@@ -16,7 +17,8 @@ pub const UNREADABLE: CK_RV = 0x8000_0bad;
 /// How often a hanging call checks whether it has been released.
 const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-static RULES: Mutex<Rules> = Mutex::new(Rules { version: None, device: None, list: Ok(Vec::new()) });
+static RULES: Mutex<Rules> =
+    Mutex::new(Rules { version: None, device: None, habits: Habits::NONE, list: Ok(Vec::new()) });
 
 /// The fault to inject into one call.
 #[derive(Clone, Copy, Default, Debug, PartialEq, Eq)]
@@ -36,6 +38,7 @@ pub type Version = Option<(u64, u64, i64, i64)>;
 struct Rules {
     version: Version,
     device: Option<Device>,
+    habits: Habits,
     list: Result<Vec<Rule>, ()>,
 }
 
@@ -55,9 +58,7 @@ pub fn fault_for(function: &str, has_output: bool) -> Option<(Fault, Version)> {
     let current_version = version();
     if rules.version != current_version {
         let text = file().and_then(|path| fs::read_to_string(path).ok()).unwrap_or_default();
-        let parse_device = |line: &str| Device::parse(line.strip_prefix("device ")?.trim());
-        let list = text.lines().filter(|line| parse_device(line).is_none()).filter_map(parse).collect();
-        *rules = Rules { version: current_version, device: text.lines().find_map(parse_device), list };
+        *rules = Rules::parse(&text, current_version);
     }
     let fault = match &mut rules.list {
         Ok(rules) => rules.iter_mut().find_map(|rule| rule.apply(function, has_output))?,
@@ -70,6 +71,19 @@ pub fn fault_for(function: &str, has_output: bool) -> Option<(Fault, Version)> {
 /// The device that the file named when it was last read.
 pub fn device() -> Option<Device> {
     RULES.lock().device
+}
+
+/// The habits that the file named when it was last read, with those of its device.
+pub fn habits() -> Habits {
+    RULES.lock().habits
+}
+
+/// A decimal number, or a hexadecimal one after `0x`.
+pub fn parse_number(text: &str) -> Option<u64> {
+    match text.strip_prefix("0x") {
+        Some(hex) => u64::from_str_radix(hex, 16).ok(),
+        None => text.parse().ok(),
+    }
 }
 
 /// Blocks until the rules file differs from the version that requested the hang.
@@ -93,6 +107,23 @@ fn log_fault(function: &str) {
     let Some(path) = std::env::var_os("P11FAULT_LOG") else { return };
     if let Ok(mut log) = fs::OpenOptions::new().create(true).append(true).open(path) {
         let _unread = log.write_all(format!("{function}\n").as_bytes());
+    }
+}
+
+impl Rules {
+    fn parse(text: &str, version: Version) -> Self {
+        let parse_device = |line: &str| Device::parse(line.strip_prefix("device ")?.trim());
+        let (device, habits) = text.lines().find_map(parse_device).unzip();
+        let mut habits = habits.unwrap_or(Habits::NONE);
+
+        let mut list = Vec::new();
+        for line in text.lines().filter(|line| parse_device(line).is_none()) {
+            match habits.with(line) {
+                Some(more) => habits = more,
+                None => list.extend(parse(line)),
+            }
+        }
+        Self { version, device, habits, list: list.into_iter().collect() }
     }
 }
 
@@ -126,10 +157,7 @@ fn parse(line: &str) -> Option<Result<Rule, ()>> {
 
 fn apply_option(rule: &mut Rule, word: &str) -> Option<()> {
     let (name, value) = word.split_once('=').unwrap_or((word, ""));
-    let number = || match value.strip_prefix("0x") {
-        Some(hex) => u64::from_str_radix(hex, 16).ok(),
-        None => value.parse().ok(),
-    };
+    let number = || parse_number(value);
     match name {
         "rv" => rule.fault.rv = Some(number()?),
         "delay_ms" => rule.fault.delay = Duration::from_millis(number()?),

@@ -9,6 +9,7 @@ use cryptoki_sys::*;
 use parking_lot::Mutex;
 use std::ffi::c_void;
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The real module, never unloaded: the host's threads may be inside it.
 static REAL: OnceLock<Option<Real>> = OnceLock::new();
@@ -18,6 +19,9 @@ static TABLE: OnceLock<Table> = OnceLock::new();
 /// delayed calls modify keys while other threads are in the module. SoftHSM 2 then frees memory that those threads
 /// still use (its issue 573), and the process crashes.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
+
+/// Whether a module with the habit `sticky` has met an outage since it was initialized.
+static STUCK: AtomicBool = AtomicBool::new(false);
 
 struct Real {
     functions: CK_FUNCTION_LIST,
@@ -51,7 +55,8 @@ pub fn real() -> Option<&'static CK_FUNCTION_LIST> {
 
 /// The functions that calls are forwarded to: the real module's, or those of the emulated device.
 fn behind() -> Option<CK_FUNCTION_LIST> {
-    real().map(|real| if rules::device().is_some() { crate::device::function_table(real) } else { *real })
+    let functions = crate::habits::function_table()?;
+    Some(if rules::device().is_some() { crate::device::function_table(&functions) } else { functions })
 }
 
 fn load() -> Option<Real> {
@@ -72,7 +77,17 @@ fn load() -> Option<Real> {
 /// # Safety
 /// `output` belongs to `call`, which may be made once.
 unsafe fn through(function: &str, output: Output, call: impl FnOnce() -> CK_RV) -> CK_RV {
-    let Some((fault, rules_version)) = rules::fault_for(function, output.has_data()) else { return call() };
+    if function == "C_Initialize" {
+        STUCK.store(false, Ordering::SeqCst);
+    }
+    let Some((fault, rules_version)) = rules::fault_for(function, output.has_data()) else {
+        let is_stuck = STUCK.load(Ordering::SeqCst) && function != "C_Finalize";
+        return if is_stuck { CKR_CRYPTOKI_NOT_INITIALIZED } else { call() };
+    };
+    if fault.rv.is_some() && rules::habits().sticky {
+        STUCK.store(true, Ordering::SeqCst);
+    }
+
     std::thread::sleep(fault.delay);
     if fault.crash {
         std::process::abort();

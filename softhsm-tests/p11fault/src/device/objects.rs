@@ -18,7 +18,6 @@ unsafe fn is_template_rejected(template: *mut CK_ATTRIBUTE, count: CK_ULONG) -> 
     unsafe {
         slice_from_raw(template, count).iter().any(|attribute| match attribute.type_ {
             CKA_PRIVATE => Device::CloudHsm.is_emulated() && *attribute.pValue.cast::<CK_BBOOL>() == CK_FALSE,
-            CKA_VALUE => Device::LunaFips.is_emulated(),
             _ => is_unknown(attribute),
         })
     }
@@ -164,9 +163,6 @@ pub unsafe extern "C" fn wrap_key(
 ) -> CK_RV {
     // SAFETY: the host's arguments.
     unsafe {
-        if is_unsupported(&*mechanism) {
-            return CKR_MECHANISM_INVALID;
-        }
         real!(C_WrapKey(
             session,
             mechanism,
@@ -190,9 +186,6 @@ pub unsafe extern "C" fn unwrap_key(
 ) -> CK_RV {
     // SAFETY: the host's arguments; the shorter template points to the host's values.
     unsafe {
-        if is_unsupported(&*mechanism) {
-            return CKR_MECHANISM_INVALID;
-        }
         if is_template_rejected(template, count) {
             return CKR_TEMPLATE_INCONSISTENT;
         }
@@ -200,8 +193,12 @@ pub unsafe extern "C" fn unwrap_key(
         let mut rest: Vec<_> =
             slice_from_raw(template, count).iter().filter(|a| a.type_ != CKA_VALUE_LEN).copied().collect();
         let left = rest.len() as CK_ULONG;
-        if (*mechanism).mechanism == CKM_AES_KEY_WRAP && left == count {
+        let is_kw = Some((*mechanism).mechanism) == crate::rules::habits().kw;
+        if Device::LunaFips.is_emulated() && is_kw && left == count {
             return CKR_TEMPLATE_INCOMPLETE;
+        }
+        if Device::CloudHsm.is_emulated() && left != count {
+            return CKR_TEMPLATE_INCONSISTENT;
         }
         real!(C_UnwrapKey(
             session,
