@@ -24,13 +24,13 @@ use tally_ports::hsm::{
 const INDEX: IndexKeyId = IndexKeyId([21; 16]);
 
 /// A recovery key held in software, by the AWS-LC library.
-struct RecoveryKey {
-    modulus: Vec<u8>,
+pub struct RecoveryKey {
+    pub modulus: Vec<u8>,
     private: OaepPrivateDecryptingKey,
 }
 
 impl RecoveryKey {
-    fn new() -> Self {
+    pub fn generate() -> Self {
         let pair = KeyPair::generate(KeySize::Rsa2048).unwrap();
         let private = PrivateDecryptingKey::from_pkcs8(pair.as_der().unwrap().as_ref()).unwrap();
         // RSAPublicKey (RFC 8017, A.1.1): two headers of four bytes and a zero stand before the modulus.
@@ -38,11 +38,11 @@ impl RecoveryKey {
         Self { modulus, private: OaepPrivateDecryptingKey::new(private).unwrap() }
     }
 
-    fn create(&self, hsm: &dyn Hsm, key: HomeKey) -> Result<RecoverableKey, HsmError> {
+    pub fn create(&self, hsm: &dyn Hsm, key: HomeKey) -> Result<RecoverableKey, HsmError> {
         wait(hsm.create_recoverable(key, self.modulus.clone()))
     }
 
-    fn restore(&self, hsm: &dyn Hsm, key: HomeKey, backup: &RecoverableKey) -> Result<InstalledKey, HsmError> {
+    pub fn restore(&self, hsm: &dyn Hsm, key: HomeKey, backup: &RecoverableKey) -> Result<InstalledKey, HsmError> {
         let mut buffer = [0; 256];
         let carrier = self.private.decrypt(&OAEP_SHA1_MGF1SHA1, &backup.carrier, &mut buffer, None).unwrap();
         wait(hsm.restore_key(key, secret(carrier), backup.wrapped.clone()))
@@ -69,7 +69,7 @@ fn assert_no_extractable_keys(token: &TestHsm) {
 pub fn secret_keys_are_restored_from_backups_on_both_hsms<K: Kind>(dir: &Path) {
     let first = TestHsm::create::<K>(dir);
     let second = second_hsm::<K>(dir);
-    let recovery = RecoveryKey::new();
+    let recovery = RecoveryKey::generate();
     provision_pair(first.config(), second.config()).unwrap();
     let pair = HsmPair::connect(config(&first), config(&second)).unwrap();
     let vault = [VaultKey::Wrapping(kek(2)), VaultKey::Index(INDEX)];
@@ -109,7 +109,7 @@ pub fn secret_keys_are_restored_from_backups_on_both_hsms<K: Kind>(dir: &Path) {
 pub fn signing_key_is_restored_on_another_hsm_or_reported_as_not_exportable<K: Kind>(dir: &Path) {
     let first = TestHsm::create::<K>(dir);
     let second = second_hsm::<K>(dir);
-    let recovery = RecoveryKey::new();
+    let recovery = RecoveryKey::generate();
     let old = provision_and_connect(&first);
     let new = provision_and_connect(&second);
     // An RSA-4096 key takes long to generate, so only one of its paddings is tested.
@@ -166,7 +166,7 @@ fn software_key(scheme: ExactHsmScheme) -> (Vec<u8>, Vec<u8>) {
 }
 
 /// Wraps a new key as `tally-recover wrap` does.
-fn wrap_for(one_time_key: &OneTimePublicKey, scheme: ExactHsmScheme) -> WrappedSigningKey {
+pub fn wrap_for(one_time_key: &OneTimePublicKey, scheme: ExactHsmScheme) -> WrappedSigningKey {
     let (pkcs8, spki) = software_key(scheme);
     let recipient = tally_backup_format::RecoveryKey::from_components(&one_time_key.modulus, &[1, 0, 1]).unwrap();
     let carrier = [9; 32];
@@ -181,7 +181,7 @@ fn wrap_for(one_time_key: &OneTimePublicKey, scheme: ExactHsmScheme) -> WrappedS
 
 pub fn imported_key_is_tested_stored_and_restored_like_a_generated_one<K: Kind>(dir: &Path) {
     let token = TestHsm::create::<K>(dir);
-    let recovery = RecoveryKey::new();
+    let recovery = RecoveryKey::generate();
     let one_time_id = OneTimeKeyId([3; 32]);
     wait(provision_and_connect(&token).create_one_time_key(one_time_id, ExactHsmScheme::EcdsaP256)).unwrap();
     let hsm = Pkcs11Hsm::connect(config(&token)).unwrap();
@@ -229,13 +229,13 @@ pub fn imported_key_is_tested_stored_and_restored_like_a_generated_one<K: Kind>(
 
 pub fn failed_creation_leaves_no_extractable_key<K: Kind>(dir: &Path) {
     let (token, faults) = Faults::token::<K>(dir);
-    let recovery = RecoveryKey::new();
+    let recovery = RecoveryKey::generate();
     faults.clear();
     let hsm = provision_and_connect(&token);
     for call in ["C_WrapKey", "C_UnwrapKey"] {
         // CKR_MECHANISM_INVALID, after which the session lives on.
         faults.set(&format!("{call} rv=0x70"));
-        assert!(matches!(recovery.create(&hsm, HomeKey::Kek(kek(1))), Err(HsmError::Configuration { .. })), "{call}");
+        assert!(matches!(recovery.create(&hsm, HomeKey::Kek(kek(1))), Err(HsmError::Unsupported { .. })), "{call}");
         faults.clear();
         assert_no_extractable_keys(&token);
     }
@@ -244,7 +244,7 @@ pub fn failed_creation_leaves_no_extractable_key<K: Kind>(dir: &Path) {
 
 pub fn luna_in_fips_mode_backs_up_and_restores_a_kek<K: Kind>(dir: &Path) {
     let (token, faults) = Faults::token::<K>(dir);
-    let recovery = RecoveryKey::new();
+    let recovery = RecoveryKey::generate();
     faults.set("device luna-7-fips");
     let hsm = provision_and_connect(&token);
     let params = SealParams { kek: kek(1), aad: vec![1] };
@@ -258,7 +258,7 @@ pub fn luna_in_fips_mode_backs_up_and_restores_a_kek<K: Kind>(dir: &Path) {
 pub fn signing_keys_are_restored_on_another_vendors_hsm<A: Kind, B: Kind>(dir: &Path) {
     let first = TestHsm::create::<A>(dir);
     let second = TestHsm::create::<B>(dir);
-    let recovery = RecoveryKey::new();
+    let recovery = RecoveryKey::generate();
     let old = provision_and_connect(&first);
     let new = provision_and_connect(&second);
     for (n, scheme) in (1..).zip([ExactHsmScheme::EcdsaP384, ExactHsmScheme::Rsa2048Pkcs1, ExactHsmScheme::Rsa4096]) {

@@ -25,7 +25,8 @@ const KEYS: u8 = 6;
 pub fn luna_in_fips_mode_supports_all_node_keys<K: Kind>(dir: &Path) {
     let (token, faults) = Faults::token::<K>(dir);
     faults.set(LUNA);
-    let (hsm, wrapped) = exercise_node_keys(&token, "profile luna-7 (not tested), GCM IV by token (appended),");
+    let (hsm, wrapped) =
+        exercise_node_keys(&token, || token.config(), "profile luna-7 (not tested), GCM IV by token (appended),");
     assert!(can_encrypt(&token, &mut [], 32) && !can_encrypt(&token, &mut [0; 12], 32));
 
     wait(hsm.create_vault_key(VaultKey::Wrapping(kek(9)))).unwrap();
@@ -44,25 +45,27 @@ pub fn luna_in_fips_mode_supports_all_node_keys<K: Kind>(dir: &Path) {
     // After leaving FIPS mode, the node keeps its identity and can still decrypt its data.
     let identity = hsm.identity();
     hsm.shutdown();
-    faults.clear();
-    assert_eq!(provision(token.config()).unwrap(), identity);
-    let hsm = Pkcs11Hsm::connect(token.config()).unwrap();
+    faults.set("habit kw 0x80000170");
+    let config = || Config { profile: Some(Profile::for_model("SafeNet", "LunaSA 7").unwrap()), ..token.config() };
+    assert_eq!(provision(config()).unwrap(), identity);
+    let hsm = Pkcs11Hsm::connect(config()).unwrap();
     check_unwrap(&hsm, 1, &wrapped).unwrap();
     only_the_first_opens(&hsm);
 }
 
-pub fn cloudhsm_supports_all_node_keys_that_need_no_aes_kw<K: Kind>(dir: &Path) {
+pub fn cloudhsm_supports_all_node_keys<K: Kind>(dir: &Path) {
     let (token, faults) = Faults::token::<K>(dir);
     faults.set(CLOUDHSM);
-    let unknown = Config { profile: Some(Profile::for_model("ACME", "").unwrap()), ..token.config() };
+    let config = || Config { modifiable_keys: true, ..token.config() };
+    let unknown = Config { profile: Some(Profile::for_model("ACME", "").unwrap()), ..config() };
     let message = provision(unknown).unwrap_err().to_string();
     assert!(message.contains("CKA_SIGN_RECOVER") && message.contains("tally hsm doctor"), "{message}");
 
-    let (hsm, _) = exercise_node_keys(&token, "profile cloudhsm-5 (not tested), GCM IV by token,");
+    let (hsm, _) = exercise_node_keys(&token, config, "profile cloudhsm-5 (not tested), GCM IV by token,");
     assert!(can_encrypt(&token, &mut [0; 12], 32));
     assert!(!can_encrypt(&token, &mut [1; 12], 32) && !can_encrypt(&token, &mut [0; 12], 17_000));
-    let strict = wait(hsm.create_vault_key(VaultKey::Wrapping(kek(9))));
-    assert!(matches!(strict, Err(HsmError::Unsupported { .. })), "{strict:?}");
+    wait(hsm.create_vault_key(VaultKey::Wrapping(kek(9)))).unwrap();
+    wait(hsm.create_strict_key(kek(9))).unwrap();
 }
 
 pub fn hsms_without_check_values_pair_only_with_each_other<K: Kind>(dir: &Path) {
@@ -84,10 +87,10 @@ pub fn hsms_without_check_values_pair_only_with_each_other<K: Kind>(dir: &Path) 
 
 /// Exercises the identity key, shares, a signing key, a KEK and an index key, before and after a restart. Returns the
 /// adapter and a blob that the KEK wrapped.
-fn exercise_node_keys(token: &TestHsm, capabilities: &str) -> (Pkcs11Hsm, Vec<u8>) {
-    let identity = provision(token.config()).unwrap();
+fn exercise_node_keys(token: &TestHsm, config: impl Fn() -> Config, capabilities: &str) -> (Pkcs11Hsm, Vec<u8>) {
+    let identity = provision(config()).unwrap();
     assert!(identity.to_string().starts_with("p256:"), "{identity}");
-    let hsm = Pkcs11Hsm::connect(token.config()).unwrap();
+    let hsm = Pkcs11Hsm::connect(config()).unwrap();
     let reported = wait(hsm.status()).capabilities;
     assert!(reported.starts_with(capabilities) && !reported.contains("ed25519"), "{reported}");
     // About half of an HSM's ECDSA signatures have a high s.
@@ -109,7 +112,7 @@ fn exercise_node_keys(token: &TestHsm, capabilities: &str) -> (Pkcs11Hsm, Vec<u8
     let fingerprints = wait(hsm.fingerprints(index, vec![secret()])).unwrap();
     hsm.shutdown();
 
-    let hsm = Pkcs11Hsm::connect(Config { workers: 1, ..token.config() }).unwrap();
+    let hsm = Pkcs11Hsm::connect(Config { workers: 1, ..config() }).unwrap();
     assert_eq!(hsm.identity(), identity);
     for (n, sealed) in shares {
         assert_eq!(wait(hsm.unseal(sealing_key_id(n), vec![n], sealed)).unwrap().expose(), share(n).expose());

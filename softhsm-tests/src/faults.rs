@@ -12,11 +12,20 @@ pub struct Faults {
 impl Faults {
     /// Creates an HSM behind the fault injection module, and the controller for its faults.
     pub fn token<K: Kind>(dir: &Path) -> (TestHsm, Self) {
+        (TestHsm { module: Self::module(), ..TestHsm::create::<K>(dir) }, Self::in_dir(dir))
+    }
+
+    /// The controller for the processes whose rules file is `faults` in `dir`.
+    pub fn in_dir(dir: &Path) -> Self {
+        Self { file: dir.join("faults"), log: dir.join("faulted") }
+    }
+
+    /// The fault injection module.
+    pub fn module() -> PathBuf {
         // This crate depends on the module, so Cargo builds it next to the test binary.
         let module = std::env::current_exe().unwrap().with_file_name(p11fault::FILE_NAME);
         assert!(module.exists(), "{} is missing: run `cargo build -p tally-p11fault`", module.display());
-        let token = TestHsm { module, ..TestHsm::create::<K>(dir) };
-        (token, Self { file: dir.join("faults"), log: dir.join("faulted") })
+        module
     }
 
     /// Replaces the fault rules and resets the call counts. Releases any hung calls.

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tally_domain::{ExactHsmScheme, SecretBytes};
 use tally_hsm_adapter::testing::PIN;
-use tally_hsm_adapter::{Config, Mode, Pkcs11Hsm, Role, provision};
+use tally_hsm_adapter::{Config, Level, Mode, Pkcs11Hsm, Role, provision};
 
 pub use kryoptic::Kryoptic;
 pub use softhsm::SoftHsm;
@@ -87,6 +87,8 @@ impl TestHsm {
             deadline: LONG_TIMEOUT,
             profile: None,
             role: Role::Only,
+            level: Level::Full,
+            modifiable_keys: false,
             recoverable: false,
             mode: Mode::Production,
         }

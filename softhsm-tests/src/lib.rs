@@ -9,7 +9,7 @@
 //! - keys and PINs that other processes change: [`others`];
 //! - the number of searches for keys: [`lookups`];
 //! - two vendors' modules in one process: [`both`];
-//! - emulations of Thales Luna 7 and AWS CloudHSM, with SoftHSM only: [`devices`].
+//! - emulations of Thales Luna 7 and AWS CloudHSM, with SoftHSM only: [`devices`], and `tests/imitations`.
 //!
 //! To add a module, implement [`Kind`] and add a file in `tests/` with `tally_softhsm_tests::suite!(TheKind);`.
 //!

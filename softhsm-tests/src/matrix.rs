@@ -327,7 +327,15 @@ pub fn test_connection_faults(token: &TestHsm, faults: &Faults) {
             faults.set(&format!("{call} rv={code}"));
             let outcome = Pkcs11Hsm::connect(token.config());
             assert!(faults.count(call) > 0, "{call} is not made");
+            // These codes may be a policy against plaintext keys or against wrapping, which a node can do without.
+            let may_be_policy = matches!(
+                (call, code),
+                ("C_CreateObject", "0x30" | "0x5" | "0x80000001")
+                    | ("C_WrapKey", "0x5" | "0x80000001")
+                    | ("C_UnwrapKey", "0x80000001")
+            );
             match outcome.err() {
+                error if may_be_policy => assert_eq!(error, None, "{call} {code}"),
                 // The session's state is needed only when something else is wrong.
                 None => assert_eq!(call, "C_GetSessionInfo", "{code}"),
                 Some(HsmError::Device { .. } | HsmError::Configuration { .. }) => {}
