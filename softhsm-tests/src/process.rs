@@ -216,8 +216,13 @@ pub fn wait<T>(mut future: Pending<T>) -> T {
 }
 
 /// Waits until something holds.
-pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + WAIT_TIMEOUT;
+pub fn wait_until(what: &str, condition: impl FnMut() -> bool) {
+    wait_at_most(WAIT_TIMEOUT, what, condition);
+}
+
+/// The same, for something that is slow by design.
+pub fn wait_at_most(timeout: Duration, what: &str, mut condition: impl FnMut() -> bool) {
+    let deadline = Instant::now() + timeout;
     while !condition() {
         assert!(Instant::now() < deadline, "{what}");
         std::thread::sleep(Duration::from_millis(20));

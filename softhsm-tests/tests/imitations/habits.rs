@@ -3,11 +3,15 @@
 use crate::doctor::{Objects, assert_verdicts_hold};
 use crate::imitation::{Imitation, ONLY_MODIFIABLE};
 use crate::jobs::{Job, P256, RECOVERY, assert_all_work_except, backups};
+use std::time::Duration;
 use tally_hsm_adapter::Profile;
 use tally_ports::hsm::{HomeKey, Hsm as _, HsmError, ImportHsm as _, ObjectId, OneTimeKeyId};
 use tally_softhsm_tests::backups::wrap_for;
-use tally_softhsm_tests::process::{wait, wait_until};
+use tally_softhsm_tests::process::{wait, wait_at_most, wait_until};
 use tally_softhsm_tests::{Kind as _, SoftHsm};
+
+/// Without `restart`, `hsmd` is replaced only after about 20 seconds of failed checks.
+const RELOAD_TIMEOUT: Duration = Duration::from_secs(120);
 
 const NEED_WRAPPING: [Job; 6] = [Job::Keks, Job::Cards, Job::StrictCards, Job::Backups, Job::Import, Job::Standby];
 
@@ -89,7 +93,7 @@ fn a_module_that_stays_dead_after_an_outage_is_reloaded() {
         device.faults.set("habit sticky\n* rv=0x30");
         wait_until("an open breaker", || matches!(wait(hsm.sign_identity(vec![1])), Err(HsmError::Down { .. })));
         device.faults.set("habit sticky");
-        wait_until("service", || wait(hsm.sign_identity(vec![1])).is_ok());
+        wait_at_most(RELOAD_TIMEOUT, "service", || wait(hsm.sign_identity(vec![1])).is_ok());
         backups(&hsm).unwrap();
     }
 }
