@@ -1,5 +1,8 @@
 //! The input and output of `hsmd doctor`, which examines an HSM before a node uses it.
 
+pub mod scope;
+
+use crate::config::Level;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
@@ -21,6 +24,9 @@ pub struct DoctorParams {
     pub dry_run: bool,
     /// Timeout for one check, in seconds.
     pub patience_s: u64,
+    /// The level at which the node is to use the HSM.
+    #[serde(default)]
+    pub level: Level,
 }
 
 /// The result of an examination.
@@ -34,6 +40,21 @@ pub struct Report {
     pub serial: Option<String>,
     /// Whether a node can use the HSM. `None` after a dry run.
     pub usable: Option<bool>,
+    /// One verdict for each job of a node.
+    pub jobs: Vec<JobVerdict>,
+    /// Whether a node can use the HSM only with `modifiable_keys = true`.
+    pub needs_modifiable_keys: bool,
+}
+
+/// Whether the HSM can do one job of a node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobVerdict {
+    /// One of `shares`, `signing`, `keks`, `cards`, `backups`, `import` and `standby`.
+    pub job: String,
+    /// The verdict.
+    pub verdict: Verdict,
+    /// The observed behaviour.
+    pub what: String,
 }
 
 /// One finding of a check.
@@ -73,12 +94,14 @@ pub enum Verdict {
     Hangs,
     /// The check was not run, for example in a dry run.
     Planned,
+    /// The check could not be made, so the HSM may or may not support the operation.
+    Untested,
 }
 
 impl Verdict {
     /// Whether the check did not pass.
     pub fn is_failure(self) -> bool {
-        !matches!(self, Self::Ok | Self::Differs | Self::Planned)
+        !matches!(self, Self::Ok | Self::Differs | Self::Planned | Self::Untested)
     }
 }
 

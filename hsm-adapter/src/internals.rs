@@ -1,5 +1,7 @@
 //! The parts of the adapter that the program `hsmd` uses. No other crate should use them.
 
+pub mod jobs;
+
 pub use crate::deadline::OpDeadline;
 pub use crate::fault::{Fault, FaultClass, code_name, config_error};
 pub use crate::gcm::{encrypt, split_iv};
@@ -9,9 +11,10 @@ pub use crate::keys::identity::choose_scheme;
 pub use crate::module::{Module, Pkcs11Token};
 pub use crate::pairing::{LocalPartner, PAIRING, PAIRING_TIMEOUT, Partner};
 pub use crate::profile::{GcmIv, SelfTest, UnwrapValueLen};
-pub use crate::raw_mechanism::standard_kwp;
+pub use crate::raw_mechanism::{CKM_AES_KEY_WRAP, by_number};
 pub use crate::schemes::supports_rsa;
 pub use crate::templates::Templates;
+pub use crate::worker_session::oaep;
 pub use crate::worker_session::seal::IN_HSM_MAX_BYTES;
 
 /// Signing keys in the HSM.
@@ -21,7 +24,7 @@ pub mod signing_keys {
 
 /// Probes of an HSM's behaviour.
 pub mod probe {
-    pub use crate::probe::{gcm_iv, unwrap_value_len};
+    pub use crate::probe::{gcm_iv, key_wrap};
 }
 
 /// Tests with known answers.

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use tally_domain::SecretBytes;
 use tally_hsm_adapter::doctor::{DoctorParams, Finding, Report, Verdict};
 use tally_hsm_adapter::testing::SoftHsmToken;
-use tally_hsm_adapter::{Profile, RemoteConfig, RemoteHsm};
+use tally_hsm_adapter::{Level, Profile, RemoteConfig, RemoteHsm};
 use tally_ports::hsm::{Hsm as _, SealingKeyId};
 
 fn params(fixture: &Fixture) -> DoctorParams {
@@ -19,6 +19,7 @@ fn params(fixture: &Fixture) -> DoctorParams {
         write_token_objects: true,
         dry_run: false,
         patience_s: 60,
+        level: Level::Full,
     }
 }
 
@@ -38,6 +39,10 @@ fn run_doctor(fixture: &Fixture, params: &DoctorParams) -> Report {
 
 fn findings_of<'a>(report: &'a Report, check: &str) -> Vec<&'a Finding> {
     report.findings.iter().filter(|f| f.check == check).collect()
+}
+
+fn verdicts(report: &Report) -> Vec<Verdict> {
+    report.jobs.iter().map(|job| job.verdict).collect()
 }
 
 /// Returns SoftHSM's object files. `token.object` is excluded, because it changes with every login.
@@ -73,6 +78,8 @@ fn healthy_hsm_passes_with_its_keys_untouched_and_a_usable_capability_file() {
     let report = run_doctor(&fixture, &params(&fixture));
     assert_eq!(report.usable, Some(true), "{:#?}", report.findings);
     assert!(object_files(&fixture) == before && before.len() == 3, "the HSM's objects have changed");
+
+    assert_eq!(verdicts(&report), [Verdict::Ok; 7], "{:#?}", report.jobs);
 
     // The known quirks of SoftHSM 2.6 (its issues 305, 690, 726) are detected.
     for (check, verdict, expected) in [
@@ -132,6 +139,9 @@ fn vendor_quirks_are_detected_and_the_capability_file_lets_a_node_use_the_hsm() 
             assert!(finding.verdict == Verdict::Differs && finding.what.contains(expected), "{device}: {finding:?}");
         }
         assert_eq!(findings_of(&report, "Ed25519")[0].verdict, Verdict::Refused);
+        assert_eq!(report.needs_modifiable_keys, device == "cloudhsm-5");
+        assert!(!report.capability.as_ref().unwrap().contains("modifiable"));
+        fixture.config.modifiable_keys = report.needs_modifiable_keys;
         fixture.config.profile = Some(Profile::parse(&report.capability.unwrap()).unwrap());
         assert!(fixture.provisioned().identity().to_string().starts_with("p256:"));
     }
@@ -148,6 +158,7 @@ fn a_module_that_crashes_is_a_finding_and_the_other_checks_are_made() {
     assert_eq!(findings_of(&report, "ECDSA P-256")[0].verdict, Verdict::Ok);
     assert_eq!(findings_of(&report, "stored keys")[0].verdict, Verdict::Ok);
     assert_eq!(report.usable, Some(false));
+    assert_eq!(verdicts(&report), [Verdict::Untested; 7]);
     // A capability that was not observed takes the known value for this kind of HSM, and is marked as such.
     assert!(report.capability.unwrap().contains("gcm_iv = \"caller\"   # not observed"));
 }
@@ -241,6 +252,35 @@ fn invalid_module_or_unknown_hsm_is_reported() {
     }
     let one = DoctorParams { label: "twin".into(), serial: Some(twins[1].clone()), ..base() };
     assert_eq!(run_doctor(&fixture, &one).usable, Some(true));
+}
+
+#[test]
+fn jobs_beside_a_live_node_store_nothing_and_name_what_the_hsm_forbids() {
+    let fixture = Fixture::new();
+    let node = fixture.provisioned();
+    let before = object_files(&fixture);
+    for (habit, expected) in [
+        ("habit no-plain-keys 0x6", vec![]),
+        ("habit no-private-wrap", vec!["backups", "import"]),
+        ("habit no-wrap", vec!["keks", "cards", "backups", "import", "standby"]),
+    ] {
+        fixture.set_faults(habit);
+        let report = run_doctor(&fixture, &DoctorParams { write_token_objects: false, ..params(&fixture) });
+        let failed: Vec<_> = report.jobs.iter().filter(|j| j.verdict != Verdict::Ok).map(|j| j.job.as_str()).collect();
+        assert_eq!((report.usable, failed), (Some(true), expected), "{habit}: {report:#?}");
+        assert_eq!(Profile::parse(&report.capability.unwrap()).unwrap().kwp_mechanism, Some(0x210a), "{habit}");
+    }
+    assert!(object_files(&fixture) == before, "the HSM's objects have changed");
+    wait(node.sign_identity(vec![1])).unwrap();
+}
+
+#[test]
+fn the_level_shares_names_a_missing_key() {
+    let fixture = Fixture::new();
+    let level = Level::Shares { identity_key: "my-identity".into(), sealing_key: "my-sealing".into() };
+    let report = run_doctor(&fixture, &DoctorParams { level, ..params(&fixture) });
+    assert!(findings_of(&report, "shares")[0].what.contains("`my-identity`"), "{report:#?}");
+    assert_eq!((report.usable, report.capability), (Some(false), None));
 }
 
 #[test]

@@ -3,27 +3,36 @@
 //! The tests run in `hsmd`, a separate program that loads the PKCS#11 library. Its report includes the capability file,
 //! which tells a node what this HSM supports. A check is `needed` if a node cannot run without that feature.
 
+mod shareable;
+
 use anyhow::{Context as _, bail};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::{Output, Stdio};
-use tally_cli_support::output::{CommandOutput, Progress, field};
+use tally_cli_support::output::{CommandOutput, Progress, UsageError, field};
 use tally_cli_support::programs;
 use tally_client::Exit;
+use tally_domain::HsmLevel;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 
 /// The default timeout of one check. It leaves a slow HSM time to generate an RSA key.
 const TIMEOUT_SECONDS: u64 = 90;
 
+/// What an operator accepts with `modifiable_keys = true`.
+pub const MODIFIABLE_KEYS_COST: &str = "whoever has the PIN can change what a key may be used for";
+
+const SHARES_ADVICE: &str =
+    "a node that only holds shares, or is a witness, needs less: try `tally hsm doctor --level shares`";
+
 /// Test whether a node can use an HSM (a PKCS#11 token), and report its capabilities and quirks.
 ///
 /// Existing keys are not touched. By default, the tests create only session objects, which are removed afterwards.
 ///
 /// Exits with code 0 if a node can use the HSM, and with code 1 otherwise.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub struct Doctor {
     /// The path of the HSM's PKCS#11 library. The library inherits this command's environment.
     #[arg(long)]
@@ -37,7 +46,18 @@ pub struct Doctor {
     /// A file with the HSM's user PIN, with mode 0400 or 0600. The PIN is tried only once.
     #[arg(long, value_name = "FILE")]
     pin_file: PathBuf,
+    /// The level at which the node is to use the HSM: `full`, or `shares`, which tests two key pairs that you have created.
+    #[arg(long, default_value = "full")]
+    level: HsmLevel,
+    /// With `--level shares`: the label of the identity key, if it is not the default.
+    #[arg(long, value_name = "LABEL")]
+    identity_key: Option<String>,
+    /// With `--level shares`: the label of the sealing key, if it is not the default.
+    #[arg(long, value_name = "LABEL")]
+    sealing_key: Option<String>,
     /// Also test persistent keys: store them in the HSM under a separate label, and then remove them.
+    ///
+    /// A node cannot start on this HSM while they are there.
     #[arg(long)]
     write_token_objects: bool,
     /// Show the planned checks, without loading the PKCS#11 library.
@@ -54,11 +74,30 @@ pub struct Doctor {
     /// Set `profile` under `[hsm]` in the node's configuration to this file.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
+    /// Write a report that you can send to the project. It has no PIN, path, label or serial number.
+    #[arg(long, value_name = "FILE")]
+    report: Option<PathBuf>,
     /// The path of `hsmd`, the program that loads the PKCS#11 library.
     ///
     /// Defaults to the one next to this program, or else the one on the PATH.
     #[arg(long, value_name = "PATH")]
     hsmd: Option<PathBuf>,
+}
+
+/// The labels of the two key pairs of the level `shares`.
+#[derive(Debug, Clone, Serialize)]
+pub struct SharesKeys {
+    pub identity_key: String,
+    pub sealing_key: String,
+}
+
+impl SharesKeys {
+    pub fn or_default(identity: Option<String>, sealing: Option<String>) -> Self {
+        Self {
+            identity_key: identity.unwrap_or_else(|| "tally-identity".into()),
+            sealing_key: sealing.unwrap_or_else(|| "tally-sealing-1".into()),
+        }
+    }
 }
 
 /// The output of `hsmd doctor`.
@@ -68,6 +107,17 @@ struct Report {
     capability: Option<String>,
     serial: Option<String>,
     usable: Option<bool>,
+    #[serde(default)]
+    jobs: Vec<JobVerdict>,
+    #[serde(default)]
+    needs_modifiable_keys: bool,
+}
+
+#[derive(Deserialize)]
+struct JobVerdict {
+    job: String,
+    verdict: String,
+    what: String,
 }
 
 #[derive(Deserialize)]
@@ -82,9 +132,10 @@ struct Finding {
 /// An HSM that a node can use.
 pub struct UsableHsm {
     pub serial: String,
-    /// The text of the capability file.
-    pub capability: String,
-    /// One line that names any missing features.
+    /// The text of the capability file. The level `shares` has none.
+    pub capability: Option<String>,
+    pub needs_modifiable_keys: bool,
+    /// A summary that names any missing features.
     pub verdict: String,
 }
 
@@ -93,35 +144,34 @@ pub async fn require_usable(
     module: PathBuf,
     token: String,
     pin_file: PathBuf,
+    shares: Option<SharesKeys>,
     env: &[(String, String)],
 ) -> anyhow::Result<UsableHsm> {
-    let serial = None;
-    let out = None;
-    let hsmd = None;
-    let timeout = TIMEOUT_SECONDS;
-    let doctor =
-        Doctor { module, token, serial, pin_file, write_token_objects: false, dry_run: false, timeout, out, hsmd };
-    let (report, _) = doctor.examine(env).await?;
+    let doctor = Doctor { module, token, pin_file, timeout: TIMEOUT_SECONDS, ..Doctor::default() };
+    let (report, _) = doctor.examine(shares, env).await?;
     let verdict = verdict(&report);
     if report.usable != Some(true) {
-        let failures: Vec<_> = report.findings.iter().filter(|finding| !is_passing(finding)).map(line).collect();
+        let failures: Vec<_> =
+            report.findings.iter().filter(|finding| !is_passing(&finding.verdict)).map(line).collect();
         bail!("{verdict}\n{}", failures.join("\n"));
     }
-    let found = report.serial.zip(report.capability);
-    let (serial, capability) =
-        found.context("hsmd reported no serial number; it must have the same version as tally")?;
-    Ok(UsableHsm { serial, capability, verdict })
+    let Report { serial, capability, needs_modifiable_keys, .. } = report;
+    let serial = serial.context("hsmd reported no serial number; it must have the same version as tally")?;
+    Ok(UsableHsm { serial, capability, needs_modifiable_keys, verdict })
 }
 
 impl Doctor {
     /// Returns the report of `hsmd`, parsed and as JSON.
-    async fn examine(&self, env: &[(String, String)]) -> anyhow::Result<(Report, Value)> {
+    async fn examine(&self, shares: Option<SharesKeys>, env: &[(String, String)]) -> anyhow::Result<(Report, Value)> {
         let program = programs::find("hsmd", "--hsmd", self.hsmd.as_deref())?;
-        let params = json!({
+        let mut params = json!({
             "module": std::path::absolute(&self.module).context("cannot determine the current directory")?,
             "label": self.token, "serial": self.serial, "pin_file": self.pin_file,
             "write_token_objects": self.write_token_objects, "dry_run": self.dry_run, "patience_s": self.timeout,
         });
+        if let (Some(keys), Some(params)) = (shares, params.as_object_mut()) {
+            params.insert("level".into(), json!({ "shares": keys }));
+        }
         let progress = Progress::start("testing the HSM", None);
         let output =
             run_hsmd(&program, &params, env).await.with_context(|| format!("cannot run {}", program.display()))?;
@@ -141,7 +191,18 @@ impl Doctor {
 
     /// Runs the command.
     pub async fn run(self) -> anyhow::Result<CommandOutput> {
-        let (report, document) = self.examine(&[]).await?;
+        let shares = match self.level {
+            HsmLevel::Full if self.identity_key.is_none() && self.sealing_key.is_none() => None,
+            HsmLevel::Full => bail!(UsageError("--identity-key and --sealing-key need --level shares".into())),
+            HsmLevel::Shares if self.out.is_some() => {
+                bail!(UsageError("the level shares has no capability file: leave out --out".into()))
+            }
+            HsmLevel::Shares => Some(SharesKeys::or_default(self.identity_key.clone(), self.sealing_key.clone())),
+        };
+        let (report, document) = self.examine(shares, &[]).await?;
+        if let Some(path) = &self.report {
+            write_new(path, &format!("{:#}\n", shareable::document(&report)))?;
+        }
         if let (Some(out), Some(capability)) = (&self.out, &report.capability) {
             write_new(out, capability)?;
         }
@@ -151,6 +212,9 @@ impl Doctor {
 
     fn text(&self, report: &Report) -> String {
         let mut lines: Vec<_> = std::iter::once(verdict(report)).chain(report.findings.iter().map(line)).collect();
+        for JobVerdict { job, verdict, what } in &report.jobs {
+            lines.push(field(&format!("job {job}"), format!("{}: {what}", verdict.replace('-', " "))));
+        }
         match (&report.capability, &self.out) {
             (Some(_), Some(out)) => lines.push(format!("the capability file is {}", out.display())),
             (Some(capability), None) => lines.push(format!("\n{}\n", capability.trim_end())),
@@ -163,26 +227,42 @@ impl Doctor {
 /// Summarizes whether a node can use the HSM, and which features it lacks.
 fn verdict(report: &Report) -> String {
     let missing_features = |only_required: bool| {
-        let failed_checks =
-            report.findings.iter().filter(|finding| !is_passing(finding) && (finding.needed || !only_required));
+        let failed_checks = report
+            .findings
+            .iter()
+            .filter(|finding| !is_passing(&finding.verdict) && (finding.needed || !only_required));
         failed_checks.map(|finding| finding.check.as_str()).collect::<Vec<_>>().join(", ")
     };
-    match (report.usable, missing_features(false)) {
+    let summary = match (report.usable, missing_features(false)) {
         (None, _) => "dry run: no checks were run".into(),
         (Some(true), missing) if missing.is_empty() => "a node can use this HSM".into(),
         (Some(true), missing) => {
             format!("a node can use this HSM; it failed only checks of optional features: {missing}")
         }
         (Some(false), _) => format!("a node cannot use this HSM as it is; it needs: {}", missing_features(true)),
+    };
+
+    let mut lines: Vec<String> = vec![summary];
+    let failed_jobs: Vec<_> = report.jobs.iter().filter(|j| !is_passing(&j.verdict)).map(|j| j.job.as_str()).collect();
+    if !failed_jobs.is_empty() {
+        lines.push(format!("jobs that it cannot do: {}", failed_jobs.join(", ")));
     }
+    if report.needs_modifiable_keys {
+        lines.push(format!("it needs `modifiable_keys = true` under [hsm], with which {MODIFIABLE_KEYS_COST}"));
+    }
+    // Only a full examination that has reached the HSM yields a capability file.
+    if report.usable == Some(false) && report.capability.is_some() {
+        lines.push(SHARES_ADVICE.into());
+    }
+    lines.join("\n")
 }
 
-fn is_passing(finding: &Finding) -> bool {
-    matches!(finding.verdict.as_str(), "ok" | "differs" | "planned")
+fn is_passing(verdict: &str) -> bool {
+    matches!(verdict, "ok" | "differs" | "planned" | "untested")
 }
 
 fn line(finding: &Finding) -> String {
-    let needed = if finding.needed && !is_passing(finding) { "NEEDED, " } else { "" };
+    let needed = if finding.needed && !is_passing(&finding.verdict) { "NEEDED, " } else { "" };
     let verdict = finding.verdict.replace('-', " ");
     let text = field(&finding.check, format!("{needed}{verdict}: {}", finding.what));
     match &finding.todo {

@@ -57,6 +57,20 @@ fn the_doctor_says_what_a_node_needs_and_writes_the_capability_file_once() {
 }
 
 #[test]
+fn the_report_to_send_has_no_path_label_or_serial_number() {
+    let world = world("false");
+    let report = r#"{"usable": false, "serial": "secret1", "capability": "", "findings": [
+        {"check": "info", "verdict": "ok", "needed": true, "what": "ACME, serial secret1, firmware 7"},
+        {"check": "connecting", "verdict": "failed", "needed": true, "what": "/secret2", "todo": "secret3"}
+    ], "jobs": [{"job": "shares", "verdict": "refused", "what": "no key `secret4`"}]}"#;
+    std::fs::write(world.path("report"), report).unwrap();
+    let result = doctor(&world, &["--report", "sent.json"]);
+    assert!(result.code == 1 && result.stdout.contains("--level shares"), "{}", result.stdout);
+    let sent = std::fs::read_to_string(world.path("sent.json")).unwrap();
+    assert!(sent.contains("firmware 7") && sent.contains("no key") && !sent.contains("secret"), "{sent}");
+}
+
+#[test]
 fn doctor_forwards_its_options_but_no_secret() {
     let world = world("true");
     std::fs::write(world.path("pin"), "1234\n").unwrap();

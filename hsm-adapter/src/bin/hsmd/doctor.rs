@@ -12,6 +12,7 @@ mod capability;
 mod examine;
 mod gcm;
 mod hash;
+mod jobs;
 mod limits;
 mod random;
 mod signing;
@@ -23,6 +24,7 @@ mod wrap;
 use tally_domain::ExactHsmScheme;
 use tally_hsm_adapter::doctor::{DoctorParams, Finding, Report, Verdict};
 use tally_hsm_adapter::internals::{Fault, FaultClass};
+use tally_ports::hsm::HsmError;
 use target::HsmUnderTest;
 
 pub use examine::{examine, run_checks};
@@ -94,6 +96,12 @@ const CHECKS: &[Check] = &[
     optional_check("start anew", CREATES_NOTHING, token::restart),
 ];
 
+/// At the level `shares`, these checks only describe the device. What else they find concerns the full level.
+const SHARES_CHECKS: &[Check] = &[
+    required_check("info", CREATES_NOTHING, |t| Ok(token::info(t)?.into_iter().take(1).collect())),
+    optional_check("mechanisms", CREATES_NOTHING, |t| Ok(token::mechanisms(t)?.into_iter().take(1).collect())),
+];
+
 impl Check {
     fn finding(&self, verdict: Verdict, what: impl Into<String>) -> Finding {
         let Self { name, is_required: needed, .. } = self;
@@ -102,7 +110,11 @@ impl Check {
 
     /// The finding of a check that ended with an error.
     fn failure_finding(&self, fault: &Fault) -> Finding {
-        let verdict = if fault.class == FaultClass::Refused { Verdict::Refused } else { Verdict::Failed };
+        let verdict = match (&fault.error, fault.class) {
+            (HsmError::Unsupported { .. }, _) => Verdict::NotOffered,
+            (_, FaultClass::Refused) => Verdict::Refused,
+            _ => Verdict::Failed,
+        };
         let advice = match (self.is_required, verdict) {
             (true, Verdict::Refused) => "a node needs this: look for a setting or policy of the HSM that forbids it",
             (true, _) => "a node needs this: check the HSM's own log",
@@ -110,6 +122,10 @@ impl Check {
         };
         Finding { todo: Some(advice.into()), ..self.finding(verdict, fault.error.to_string()) }
     }
+}
+
+fn untested(reason: impl std::fmt::Display) -> Finding {
+    new_finding(Verdict::Untested, format!("could not test: {reason}"))
 }
 
 /// Creates a finding for a check that ran to completion. The check's caller fills in `check` and `needed`.

@@ -16,7 +16,6 @@ pub fn sealing_key_template(target: &HsmUnderTest<'_>, persistent: bool) -> Vec<
         .into_iter()
         .map(|attribute| match attribute {
             Attribute::Token(_) => Attribute::Token(persistent),
-            Attribute::Label(_) => Attribute::Label(target.label.clone().into()),
             other => other,
         })
         .collect();
@@ -36,10 +35,14 @@ pub fn mismatched_attributes(
 }
 
 pub fn templates(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
-    Ok(vec![match target.call("C_GenerateKeyPair", signing_keys::probe_templates)? {
+    let probed = target.call("C_GenerateKeyPair", signing_keys::probe_templates)?;
+    // No profile can allow modifiable keys, so they have a check of their own.
+    Ok(vec![match probed.map(|probed| Templates { modifiable_keys: false, ..probed }) {
         None => new_finding(Verdict::Refused, "the HSM cannot generate a P-256 or Ed25519 key pair with any template")
             .with_advice("a node needs one: look for a setting or policy of the HSM that forbids it"),
-        Some(Templates::STANDARD) => new_finding(Verdict::Ok, "the HSM accepts every attribute that a node uses"),
+        Some(Templates::STANDARD) => {
+            new_finding(Verdict::Ok, "the HSM accepts every attribute that a profile can omit")
+        }
         Some(probed) => {
             if let Ok(table) = toml::Value::try_from(probed) {
                 target.record_capability("templates", table);
@@ -126,6 +129,12 @@ pub fn extractable(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
 }
 
 pub fn modifiable(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
+    if target.templates().modifiable_keys {
+        target.record_capability("modifiable keys", true);
+        let advice = "set `modifiable_keys = true` under [hsm], if you accept that whoever has the PIN can change \
+                      what a key may be used for";
+        return Ok(vec![new_finding(Verdict::Differs, "the HSM refuses CKA_MODIFIABLE = false").with_advice(advice)]);
+    }
     let key = standard_key(target, &[Attribute::Modifiable(false), Attribute::Decrypt(false)])?;
     let change = [Attribute::Decrypt(true)];
     let changed = target.call_raw("C_SetAttributeValue", |s| s.update_attributes(key, &change));

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use tally_hsm_adapter::Profile;
 
-/// The lowest of the vendors' own mechanism numbers, which the checks do not try.
-const CKM_VENDOR_DEFINED: u64 = 0x8000_0000;
+/// The observation that a mechanism's setting must be left out, whatever the built-in profile says.
+pub const OMITTED: &str = "omitted";
 
 /// Returns the text of the file, or `None` if the HSM was not examined at all. Capabilities that were not observed come
 /// from the built-in profile of the HSM's model.
@@ -37,10 +37,18 @@ pub fn render_file(observed: &BTreeMap<String, String>) -> Option<String> {
             }
         }
     }
-    if let Some(number) = observed.get("kwp_mechanism").and_then(|number| number.parse::<u64>().ok()) {
-        write_setting("kwp_mechanism", &format!("{number:#06x}"), "");
-    } else if let Some(number) = built_in.kwp_mechanism.filter(|number| *number >= CKM_VENDOR_DEFINED) {
-        write_setting("kwp_mechanism", &format!("{number:#06x}"), "not observed: taken from the built-in profile");
+    for (key, known) in [
+        ("kw_mechanism", built_in.kw_mechanism),
+        ("kwp_mechanism", built_in.kwp_mechanism),
+        ("hmac_key_gen_mechanism", built_in.hmac_key_gen_mechanism),
+    ] {
+        match (observed.get(key).map(String::as_str), known) {
+            (Some(OMITTED), _) | (None, None) => {}
+            (Some(number), _) => write_setting(key, number, ""),
+            (None, Some(number)) => {
+                write_setting(key, &format!("{number:#06x}"), "not observed: taken from the built-in profile")
+            }
+        }
     }
     match observed.get("restart") {
         Some(value) => write_setting("restart", value, ""),
@@ -73,8 +81,8 @@ mod tests {
     }
 
     #[test]
-    fn unobserved_key_wrap_is_kept_only_if_the_checks_could_not_try_it() {
-        for (manufacturer, expected) in [("Marvell", Some(0x8000_216f)), ("ACME", None)] {
+    fn unobserved_key_wrap_is_kept() {
+        for (manufacturer, expected) in [("Marvell", Some(0x8000_216f)), ("ACME", Some(0x210b))] {
             let observed = [("manufacturer".into(), manufacturer.into()), ("model".into(), String::new())];
             assert_eq!(Profile::parse(&render_file(&observed.into()).unwrap()).unwrap().kwp_mechanism, expected);
         }

@@ -4,7 +4,10 @@
 //! This file is part of `tally hsm doctor`, which examines an HSM before a node uses it.
 
 use super::target::HsmUnderTest;
-use super::{CHECKS, Check, DoctorParams, Finding, Report, Verdict, capability, stored};
+use super::{
+    CHECKS, Check, DoctorParams, Finding, Report, SHARES_CHECKS, Verdict, capability, jobs, new_finding, stored,
+    untested,
+};
 use cryptoki::slot::TokenInfo;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -15,8 +18,9 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
+use tally_hsm_adapter::doctor::scope::Scope;
 use tally_hsm_adapter::internals::{CONNECT_TIMEOUT, Fault, Module, OpDeadline, Pkcs11Token};
-use tally_hsm_adapter::{Config, Mode, Role, read_pin_file};
+use tally_hsm_adapter::{Config, Level, Mode, Profile, Role, read_pin_file};
 use tally_ports::hsm::HsmError;
 
 /// Maximum number of unread events from the child process. Beyond that, the child must wait.
@@ -27,12 +31,58 @@ const CONNECTING: &str = "connecting";
 
 /// The input of the child process that calls the module.
 #[derive(Serialize, Deserialize)]
-struct Job {
+pub struct Task {
     order: DoctorParams,
     /// The label of every object that the checks create.
-    label: String,
+    pub label: String,
     /// Index of the first check to run.
     from: usize,
+    stage: Stage,
+}
+
+/// The checks come first, because the jobs run with the settings that the checks find.
+#[derive(Serialize, Deserialize)]
+enum Stage {
+    Checks,
+    Jobs { capability: Option<String>, modifiable_keys: bool },
+}
+
+impl Task {
+    fn checks(&self) -> &'static [Check] {
+        match (&self.stage, &self.order.level) {
+            (Stage::Checks, Level::Full) => CHECKS,
+            (Stage::Checks, Level::Shares { .. }) => SHARES_CHECKS,
+            (Stage::Jobs { .. }, Level::Full) => jobs::FULL_LEVEL,
+            (Stage::Jobs { .. }, Level::Shares { .. }) => jobs::SHARES_LEVEL,
+        }
+    }
+
+    pub fn enter_scope(&self) -> &'static Scope {
+        Scope::enter(&self.label, self.order.write_token_objects)
+    }
+
+    pub fn config(&self) -> Result<Config, HsmError> {
+        let params = &self.order;
+        let (capability, modifiable_keys) = match &self.stage {
+            Stage::Checks => (None, false),
+            Stage::Jobs { capability, modifiable_keys } => (capability.as_deref(), *modifiable_keys),
+        };
+        Ok(Config {
+            module: params.module.clone(),
+            token_label: params.label.clone(),
+            token_serial: params.serial.clone(),
+            pin: read_pin_file(&params.pin_file)?,
+            workers: 1,
+            deadline: Duration::from_secs(params.patience_s),
+            role: Role::Only,
+            recoverable: false,
+            // A module that logs its calls would log the PIN.
+            mode: Mode::Production,
+            profile: capability.map(Profile::parse).transpose()?,
+            level: params.level.clone(),
+            modifiable_keys,
+        })
+    }
 }
 
 /// An event that the child process reports, one per line.
@@ -52,19 +102,19 @@ pub enum Event {
     Done,
 }
 
-/// The main function of the process that calls the module: reads its job from `input`, and writes events to `output`.
+/// The main function of the process that calls the module: reads its task from `input`, and writes events to `output`.
 ///
 /// # Errors
-/// If the job cannot be parsed.
+/// If the task cannot be parsed.
 pub fn run_checks(input: impl Read, output: impl Write) -> std::io::Result<()> {
-    let job: Job = serde_json::from_reader(input)?;
+    let task: Task = serde_json::from_reader(input)?;
     let output = std::cell::RefCell::new(output);
     let emit = |event: &Event| {
         let mut output = output.borrow_mut();
         // If the write fails, there is no reader left to report it to. The parent will terminate this process.
         let _told = serde_json::to_string(event).map(|line| writeln!(output, "{line}").and_then(|()| output.flush()));
     };
-    if let Err(fault) = connect_and_check(&job, &emit) {
+    if let Err(fault) = connect_and_check(&task, &emit) {
         let advice = match &fault.error {
             HsmError::PinRefused => "check the PIN file; it was tried once, because repeated failures can lock the HSM",
             _ => "fix this first; no other check can run until then",
@@ -84,23 +134,14 @@ pub fn run_checks(input: impl Read, output: impl Write) -> std::io::Result<()> {
     Ok(())
 }
 
-fn connect_and_check(job: &Job, emit: &dyn Fn(&Event)) -> Result<(), Fault> {
+fn connect_and_check(task: &Task, emit: &dyn Fn(&Event)) -> Result<(), Fault> {
     let report_call = |function: &str| emit(&Event::Calling(function.into()));
-    let params = &job.order;
+    let params = &task.order;
     let op_deadline = OpDeadline::new(CONNECTING, CONNECT_TIMEOUT);
-    let config = Config {
-        module: params.module.clone(),
-        token_label: params.label.clone(),
-        token_serial: params.serial.clone(),
-        pin: read_pin_file(&params.pin_file)?,
-        workers: 1,
-        deadline: CONNECT_TIMEOUT,
-        role: Role::Only,
-        recoverable: false,
-        // A module that logs its calls would log the PIN.
-        mode: Mode::Production,
-        profile: None,
-    };
+    let config = task.config()?;
+    if matches!(params.level, Level::Full) {
+        task.enter_scope();
+    }
     report_call("C_Initialize");
     let module = Module::load(&config.module, config.mode)?;
     let module_guard = module.gate.enter(op_deadline.expires_at).ok_or_else(|| op_deadline.timeout_fault())?;
@@ -108,12 +149,12 @@ fn connect_and_check(job: &Job, emit: &dyn Fn(&Event)) -> Result<(), Fault> {
     let token = module.find_token(&config, &module_guard)?;
     report_call("C_Login");
     let _login = token.log_in(&config.pin, &op_deadline, &module_guard)?;
-    let connection = ConnectedHsm { module, token, info: token.info()?, label: &job.label, emit };
+    let connection = ConnectedHsm { module, token, info: token.info()?, task, emit };
     if params.write_token_objects {
         // Remove objects that an earlier process had not removed when it ended.
         stored::remove_leftovers(&connection.target()?)?;
     }
-    for (check_index, check) in CHECKS.iter().enumerate().skip(job.from) {
+    for (check_index, check) in task.checks().iter().enumerate().skip(task.from) {
         emit(&Event::Begun(check_index));
         for finding in connection.run_check(check, params) {
             emit(&Event::Found(finding));
@@ -128,7 +169,7 @@ struct ConnectedHsm<'a> {
     module: &'static Module,
     token: &'static Pkcs11Token,
     info: TokenInfo,
-    label: &'a str,
+    task: &'a Task,
     emit: &'a dyn Fn(&Event),
 }
 
@@ -138,10 +179,7 @@ impl ConnectedHsm<'_> {
     fn target(&self) -> Result<HsmUnderTest<'_>, Fault> {
         (self.emit)(&Event::Calling("C_OpenSession".into()));
         let session = self.module.context.open_rw_session(self.token.slot())?;
-        let context = &self.module.context;
-        let slot = self.token.slot();
-        let label = self.label.to_owned();
-        Ok(HsmUnderTest::new(context, slot, session, self.info.clone(), label, self.emit))
+        Ok(HsmUnderTest::new(self.module, self.token.slot(), session, self.info.clone(), self.task, self.emit))
     }
 
     fn run_check(&self, check: &Check, params: &DoctorParams) -> Vec<Finding> {
@@ -162,7 +200,7 @@ impl ConnectedHsm<'_> {
             Err(fault) => vec![check.failure_finding(&fault)],
         };
         if let Err(fault) = target.destroy_created() {
-            let advice = format!("look for objects with the label `{}` on the HSM, and remove them", self.label);
+            let advice = format!("look for objects with the label `{}` on the HSM, and remove them", self.task.label);
             let detail = format!("the test objects cannot be removed: {}", fault.error);
             findings.push(Finding { todo: Some(advice), ..check.finding(Verdict::Failed, detail) });
         }
@@ -175,35 +213,46 @@ impl ConnectedHsm<'_> {
 /// # Errors
 /// When such a process cannot be started.
 pub fn examine(params: &DoctorParams, program: &Path) -> std::io::Result<Report> {
-    if params.dry_run {
-        return Ok(dry_run_report(params));
-    }
     let label = format!("tally-doctor-{:08x}", RandomState::new().hash_one(Instant::now()) as u32);
-    let mut job = Job { order: params.clone(), label, from: 0 };
+    let mut task = Task { order: params.clone(), label, from: 0, stage: Stage::Checks };
+    if params.dry_run {
+        return Ok(dry_run_report(params, task.checks()));
+    }
     let mut findings = Vec::new();
     let mut observed = BTreeMap::new();
-    while job.from < CHECKS.len() {
-        let mut child_run = ChildRun {
-            findings: &mut findings,
-            observed: &mut observed,
-            current_check: None,
-            current_function: String::new(),
-        };
-        match child_run.run(&job, program)? {
-            Some(next) => job.from = next,
-            None => break,
-        }
+    run_stage(&mut task, program, &mut findings, &mut observed)?;
+    let capability = capability::render_file(&observed).filter(|_| matches!(params.level, Level::Full));
+    let needs_modifiable_keys = observed.contains_key("modifiable keys");
+
+    let is_usable = |findings: &[Finding]| findings.iter().all(|f| !f.needed || !f.verdict.is_failure());
+    let mut not_run = untested("a check that every job needs has failed");
+    if observed.contains_key("isolated sessions") && !params.write_token_objects {
+        not_run = untested("sessions do not see each other's keys; pass --write-token-objects");
+    } else if is_usable(&findings) {
+        let stage = Stage::Jobs { capability: capability.clone(), modifiable_keys: needs_modifiable_keys };
+        run_stage(&mut Task { stage, from: 0, ..task }, program, &mut findings, &mut observed)?;
     }
-    let usable = findings.iter().all(|f| !f.needed || !f.verdict.is_failure());
-    Ok(Report {
-        capability: capability::render_file(&observed),
-        serial: observed.remove("serial"),
-        usable: Some(usable),
-        findings,
-    })
+
+    let jobs = jobs::take_verdicts(&mut findings, &params.level, &not_run);
+    let usable = Some(is_usable(&findings));
+    Ok(Report { capability, serial: observed.remove("serial"), usable, findings, jobs, needs_modifiable_keys })
 }
 
-fn dry_run_report(params: &DoctorParams) -> Report {
+/// Even after a crash in the last check, another process starts, to remove the objects that were left.
+fn run_stage(
+    task: &mut Task,
+    program: &Path,
+    findings: &mut Vec<Finding>,
+    observed: &mut BTreeMap<String, String>,
+) -> std::io::Result<()> {
+    let mut child_run = ChildRun { findings, observed, current_check: None, current_function: String::new() };
+    while let Some(next) = child_run.run(task, program)? {
+        task.from = next;
+    }
+    Ok(())
+}
+
+fn dry_run_report(params: &DoctorParams, checks: &[Check]) -> Report {
     let plan = |check: &Check| {
         let detail = match (check.persistent, params.write_token_objects) {
             (true, false) => "skipped without --write-token-objects".into(),
@@ -215,7 +264,11 @@ fn dry_run_report(params: &DoctorParams) -> Report {
         };
         check.finding(Verdict::Planned, detail)
     };
-    Report { findings: CHECKS.iter().map(plan).collect(), capability: None, serial: None, usable: None }
+    let mut findings: Vec<_> = checks.iter().map(plan).collect();
+    let planned =
+        new_finding(Verdict::Planned, "runs a node's operations; stores keys only with --write-token-objects");
+    let jobs = jobs::take_verdicts(&mut findings, &params.level, &planned);
+    Report { findings, capability: None, serial: None, usable: None, jobs, needs_modifiable_keys: false }
 }
 
 /// One run of the process that calls the module.
@@ -229,7 +282,7 @@ struct ChildRun<'a> {
 impl ChildRun<'_> {
     /// Starts the child process and collects its findings. Returns the next check to run, or `None` if the examination
     /// is over.
-    fn run(&mut self, job: &Job, program: &Path) -> std::io::Result<Option<usize>> {
+    fn run(&mut self, task: &Task, program: &Path) -> std::io::Result<Option<usize>> {
         let mut child = Command::new(program)
             .arg("checks")
             .stdin(Stdio::piped())
@@ -238,10 +291,10 @@ impl ChildRun<'_> {
             .spawn()?;
         if let Some(mut stdin) = child.stdin.take() {
             // A process that is gone already is noticed below.
-            let _gone = stdin.write_all(&serde_json::to_vec(job)?);
+            let _gone = stdin.write_all(&serde_json::to_vec(task)?);
         }
         let events = events(&mut child)?;
-        let timeout = Duration::from_secs(job.order.patience_s);
+        let timeout = Duration::from_secs(task.order.patience_s);
         let failure = loop {
             match events.recv_timeout(timeout) {
                 Ok(Event::Done) => break None,
@@ -267,13 +320,13 @@ impl ChildRun<'_> {
         let _gone = child.kill();
         child.wait()?;
         let Some((verdict, detail)) = failure else { return Ok(None) };
-        let Some(check_index) = self.current_check else {
+        let Some(check_index) = self.current_check.take() else {
             let advice = "no node can start with it: look at the module's configuration, and report it to the vendor";
             let check = CONNECTING.into();
             self.findings.push(Finding { check, verdict, needed: true, what: detail, todo: Some(advice.into()) });
             return Ok(None);
         };
-        if let Some(check) = CHECKS.get(check_index) {
+        if let Some(check) = task.checks().get(check_index) {
             let advice = "report it to the vendor; a node survives it with `isolation = \"process\"`";
             self.findings.push(Finding { todo: Some(advice.into()), ..check.finding(verdict, detail) });
         }

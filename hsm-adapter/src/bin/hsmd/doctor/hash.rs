@@ -3,7 +3,7 @@
 //! This file is part of `tally hsm doctor`, which examines an HSM before a node uses it.
 
 use super::target::HsmUnderTest;
-use super::{Finding, Verdict, new_finding};
+use super::{Finding, Verdict, new_finding, untested};
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, KeyType};
 use tally_hsm_adapter::internals::Fault;
@@ -21,7 +21,10 @@ const SHORT_KEY: &[u8] = b"Jefe";
 
 pub fn hmac(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     let usage = [Attribute::Sign(true), Attribute::Sensitive(true), Attribute::Extractable(false)];
-    let key = target.import_key(KeyType::GENERIC_SECRET, &KEY, &usage)?;
+    let key = match target.import_key(KeyType::GENERIC_SECRET, &KEY, &usage) {
+        Ok(key) => key,
+        Err(fault) => return Ok(vec![untested(fault.error)]),
+    };
     let mac = target.call("C_Sign", |s| s.sign(&Mechanism::Sha256Hmac, key, DATA))?;
     if mac != MAC {
         return Ok(vec![new_finding(Verdict::Wrong, "the result does not match RFC 4231, test case 6")]);

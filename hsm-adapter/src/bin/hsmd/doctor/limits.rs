@@ -8,6 +8,7 @@ use super::{Finding, Verdict, new_finding};
 use cryptoki::object::{Attribute, ObjectClass};
 use tally_domain::ExactHsmScheme;
 use tally_hsm_adapter::WORKERS_MAX;
+use tally_hsm_adapter::doctor::scope;
 use tally_hsm_adapter::internals::{Fault, encrypt, probe, signing_keys};
 
 /// A node needs one session for a worker, one to hold the login, and one to test new keys.
@@ -49,6 +50,9 @@ pub fn handles(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     let search_template = [id, Attribute::Label(target.label.clone().into())];
     let other_handles = target.call("C_FindObjects", |_| other_session.find_objects(&search_template))?;
     target.call("C_CloseSession", |_| other_session.close())?;
+    if other_handles.is_empty() {
+        target.record_capability("isolated sessions", true);
+    }
     Ok(vec![if other_handles == [handle] {
         new_finding(Verdict::Ok, "a key has the same handle in two sessions")
     } else {
@@ -64,7 +68,7 @@ pub fn timing(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
         Attribute::Extractable(false),
     ])?;
     let (signing_key, id) = pair(target, ExactHsmScheme::EcdsaP256)?;
-    let search_template = [Attribute::Class(ObjectClass::PRIVATE_KEY), Attribute::Id(id.0.to_vec())];
+    let search_template = [Attribute::Class(ObjectClass::PRIVATE_KEY), scope::id(&id.0)];
     let find = target.median_latency("C_FindObjects", |s| s.find_objects(&search_template))?;
     let iv_mode = target.call("C_Encrypt", probe::gcm_iv)?;
     let seal = target.median_latency("C_Encrypt", |s| encrypt(s, key, iv_mode, &mut [3; 12], b"aad", &[7; 32]))?;

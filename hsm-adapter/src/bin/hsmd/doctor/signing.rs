@@ -8,6 +8,7 @@ use super::{Finding, Verdict, new_finding};
 use cryptoki::object::{Attribute, AttributeType, ObjectClass, ObjectHandle};
 use tally_domain::ExactHsmScheme;
 use tally_domain::algorithm::{Algorithm, Padding};
+use tally_hsm_adapter::doctor::scope;
 use tally_hsm_adapter::internals::{Fault, signing_keys, supports_rsa};
 use tally_ports::hsm::ObjectId;
 
@@ -19,7 +20,7 @@ pub fn identity(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     let scheme =
         target.call("C_GenerateKeyPair or C_Sign", |s| tally_hsm_adapter::internals::choose_scheme(s, templates))?;
     let (pair, id) = pair(target, scheme)?;
-    let public = [Attribute::Class(ObjectClass::PUBLIC_KEY), Attribute::Id(id.0.to_vec())];
+    let public = [Attribute::Class(ObjectClass::PUBLIC_KEY), scope::id(&id.0)];
     let public_keys = target.call("C_FindObjects", |s| s.find_objects(&public))?;
     let mut findings = check_signatures(target, pair, id, scheme)?;
     findings.retain(|finding| finding.verdict.is_failure());
@@ -69,7 +70,6 @@ pub fn pair(target: &HsmUnderTest<'_>, scheme: ExactHsmScheme) -> Result<(Object
     let to_session_template = |template: Vec<Attribute>| -> Vec<Attribute> {
         let changed = template.into_iter().map(|attribute| match attribute {
             Attribute::Token(_) => Attribute::Token(false),
-            Attribute::Label(_) => Attribute::Label(target.label.clone().into()),
             other => other,
         });
         changed.collect()

@@ -35,7 +35,7 @@ pub fn persistent_keys(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault>
     }])
 }
 
-/// Removes the objects that an interrupted examination left in the HSM. They are found by their label.
+/// Removes the objects that a job or an interrupted check left in the HSM. They are found by their label.
 pub fn remove_leftovers(target: &HsmUnderTest<'_>) -> Result<(), Fault> {
     let label = [Attribute::Label(target.label.clone().into()), Attribute::Token(true)];
     let remaining: Vec<ObjectHandle> = target.call("C_FindObjects", |s| s.find_objects(&label))?;

@@ -2,7 +2,7 @@
 //!
 //! This file is part of `tally hsm doctor`, which examines an HSM before a node uses it.
 
-use super::examine::Event;
+use super::examine::{Event, Task};
 use cryptoki::context::Pkcs11;
 use cryptoki::error::Error;
 use cryptoki::mechanism::Mechanism;
@@ -11,12 +11,18 @@ use cryptoki::session::Session;
 use cryptoki::slot::{Slot, TokenInfo};
 use std::cell::{Cell, RefCell};
 use std::time::{Duration, Instant};
-use tally_hsm_adapter::internals::{Fault, Templates, signing_keys};
+use tally_hsm_adapter::Profile;
+use tally_hsm_adapter::internals::{Fault, Module, Templates, oaep, signing_keys};
 
 const AES_KEY_BYTES: u64 = 32;
 
+/// The smallest size that all HSMs support. The key carries only published values.
+const IMPORT_RSA_BITS: u64 = 2048;
+
 /// A logged-in session on the HSM under examination.
 pub struct HsmUnderTest<'a> {
+    pub task: &'a Task,
+    pub module: &'a Module,
     pub context: &'a Pkcs11,
     pub slot: Slot,
     pub session: Session,
@@ -31,14 +37,17 @@ pub struct HsmUnderTest<'a> {
 
 impl<'a> HsmUnderTest<'a> {
     pub fn new(
-        context: &'a Pkcs11,
+        module: &'a Module,
         slot: Slot,
         session: Session,
         info: TokenInfo,
-        label: String,
+        task: &'a Task,
         emit: &'a dyn Fn(&Event),
     ) -> Self {
-        Self { context, slot, session, info, label, emit, created: RefCell::default(), next_id: Cell::new(0) }
+        let context = &module.context;
+        let label = task.label.clone();
+        let created = RefCell::default();
+        Self { task, module, context, slot, session, info, label, emit, created, next_id: Cell::new(0) }
     }
 
     /// Reports `function` and then calls the module, so that the report can name a call that never returns.
@@ -80,6 +89,10 @@ impl<'a> HsmUnderTest<'a> {
         self.call("C_GenerateKeyPair", signing_keys::probe_templates).ok().flatten().unwrap_or_default()
     }
 
+    pub fn built_in_profile(&self) -> Result<Profile, Fault> {
+        Ok(Profile::for_model(self.info.manufacturer_id(), self.info.model())?)
+    }
+
     /// Reports an observed capability to the parent process, which writes the capability file.
     pub fn record_capability(&self, key: &str, value: impl ToString) {
         (self.emit)(&Event::Seen(key.into(), value.to_string()));
@@ -119,11 +132,30 @@ impl<'a> HsmUnderTest<'a> {
         self.track(self.call("C_GenerateKey", |s| s.generate_key(&Mechanism::AesKeyGen, template)))
     }
 
-    /// Imports a key with this value.
+    /// Imports a key with this value, by unwrapping it if the HSM takes no keys in plaintext.
     pub fn import_key(&self, key_type: KeyType, value: &[u8], usage: &[Attribute]) -> Result<ObjectHandle, Fault> {
-        let mut template = self.session_template(key_type, usage);
-        template.push(Attribute::Value(value.to_vec()));
-        self.track(self.call("C_CreateObject", |s| s.create_object(&template)))
+        let template = self.session_template(key_type, usage);
+        let with_value = [template.as_slice(), &[Attribute::Value(value.to_vec())]].concat();
+        let created = self.call("C_CreateObject", |s| s.create_object(&with_value));
+        self.track(created.or_else(|_| self.unwrap_value(&template, value)))
+    }
+
+    fn unwrap_value(&self, template: &[Attribute], value: &[u8]) -> Result<ObjectHandle, Fault> {
+        let size = Attribute::ModulusBits(IMPORT_RSA_BITS.into());
+        let public =
+            [Attribute::Token(false), Attribute::Encrypt(true), size, Attribute::PublicExponent(vec![1, 0, 1])];
+        let private =
+            [Attribute::Token(false), Attribute::Private(true), Attribute::Sensitive(true), Attribute::Unwrap(true)];
+        // The pair ends with the check's session.
+        let (public, private) =
+            self.call("C_GenerateKeyPair", |s| s.generate_key_pair(&Mechanism::RsaPkcsKeyPairGen, &public, &private))?;
+
+        let oaep = Mechanism::RsaPkcsOaep(oaep());
+        let wrapped = self.call("C_Encrypt", |s| s.encrypt(&oaep, public, value))?;
+        let unwrap =
+            |template: &[Attribute]| self.call("C_UnwrapKey", |s| s.unwrap_key(&oaep, private, &wrapped, template));
+        // Some HSMs forbid the length, and others require it.
+        unwrap(template).or_else(|_| unwrap(&[template, &[Attribute::ValueLen((value.len() as u64).into())]].concat()))
     }
 
     /// Registers an object for removal when the check ends.

@@ -6,7 +6,6 @@ use super::target::HsmUnderTest;
 use super::{Finding, Verdict, new_finding};
 use cryptoki::context::{CInitializeArgs, CInitializeFlags};
 use cryptoki::mechanism::MechanismType;
-use tally_hsm_adapter::Profile;
 use tally_hsm_adapter::internals::Fault;
 
 /// Mechanisms, and what a node uses each of them for.
@@ -29,7 +28,7 @@ const MECHANISMS: [(MechanismType, &str); 13] = [
 pub fn info(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     let info = &target.info;
     let library = target.call("C_GetInfo", |_| target.context.get_library_info())?;
-    let profile = Profile::for_model(info.manufacturer_id(), info.model())?;
+    let profile = target.built_in_profile()?;
     target.record_capability("manufacturer", info.manufacturer_id());
     target.record_capability("model", info.model());
     target.record_capability("serial", info.serial_number());
@@ -46,7 +45,8 @@ pub fn info(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
         library.cryptoki_version(),
         profile.name,
     );
-    let mut findings = vec![new_finding(Verdict::Ok, detail)];
+    // tpm2-pkcs11 pads its names with zeros.
+    let mut findings = vec![new_finding(Verdict::Ok, detail.replace('\0', ""))];
     let problems = [
         (
             info.write_protected(),
@@ -107,7 +107,7 @@ pub fn restart(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     target.call("C_Initialize", |_| target.context.initialize(init_args))?;
     let slots = target.call("C_GetSlotList", |_| target.context.get_slots_with_token())?;
     let rediscovered = slots.into_iter().any(|slot| {
-        let info = target.context.get_token_info(slot);
+        let info = target.module.token_info(slot);
         info.is_ok_and(|i| i.serial_number() == target.info.serial_number() && i.label() == target.info.label())
     });
     target.record_capability("restart", rediscovered);

@@ -2,12 +2,12 @@
 //!
 //! This file is part of `tally hsm doctor`, which examines an HSM before a node uses it.
 
+use super::capability::OMITTED;
 use super::target::HsmUnderTest;
-use super::{Finding, Verdict, new_finding};
-use cryptoki::error::Error;
-use cryptoki::mechanism::Mechanism;
+use super::{Finding, Verdict, new_finding, untested};
+use cryptoki::error::{Error, RvError};
 use cryptoki::object::{Attribute, KeyType, ObjectHandle};
-use tally_hsm_adapter::internals::{Fault, SelfTest, UnwrapValueLen, probe, selftest, standard_kwp};
+use tally_hsm_adapter::internals::{CKM_AES_KEY_WRAP, Fault, SelfTest, UnwrapValueLen, by_number, probe, selftest};
 
 /// RFC 5649, section 6: 20 octets of key data under a 192-bit key.
 const KWP_KEY: [u8; 24] = [
@@ -35,8 +35,19 @@ const KWP_WRAPPED_ZERO_PADDED: [u8; 32] = [
 const KWP_MECHANISM: u64 = 0x210b;
 const KEY_WRAP_PAD: u64 = 0x210a;
 
+/// Finds the number of RFC 3394: the standard one, or else the maker's.
+fn find_kw(target: &HsmUnderTest<'_>) -> Result<(u64, UnwrapValueLen), Fault> {
+    let known = target.built_in_profile()?.kw_mechanism;
+    target.call("C_WrapKey or C_UnwrapKey", |s| probe::key_wrap(s, known))
+}
+
 pub fn value_len(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
-    let probed = target.call("C_WrapKey or C_UnwrapKey", probe::unwrap_value_len)?;
+    let (kw, probed) = find_kw(target)?;
+    if kw == CKM_AES_KEY_WRAP {
+        target.record_capability("kw_mechanism", OMITTED);
+    } else if probed != UnwrapValueLen::Unavailable {
+        target.record_capability("kw_mechanism", format!("{kw:#06x}"));
+    }
     let (value, finding) = match probed {
         UnwrapValueLen::Allowed => {
             ("allowed", new_finding(Verdict::Ok, "a template for unwrapping may have a length (CKA_VALUE_LEN)"))
@@ -60,12 +71,12 @@ pub fn value_len(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
 }
 
 pub fn vector(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
-    let len = target.call("C_WrapKey or C_UnwrapKey", probe::unwrap_value_len)?;
+    let (kw, len) = find_kw(target)?;
     let iv_mode = target.call("C_Encrypt", probe::gcm_iv)?;
     if len == UnwrapValueLen::Unavailable {
         return Ok(vec![new_finding(Verdict::NotOffered, "see AES-KW lengths").optional()]);
     }
-    let method = target.call("C_WrapKey or C_UnwrapKey", |s| selftest::key_wrap(s, iv_mode, len))?;
+    let method = target.call("C_WrapKey or C_UnwrapKey", |s| selftest::key_wrap(s, iv_mode, kw, len))?;
     Ok(vec![self_test_finding("RFC 3394, section 4.6", method)])
 }
 
@@ -79,21 +90,22 @@ pub fn self_test_finding(vector: &str, method: SelfTest) -> Finding {
     }
 }
 
-fn import_wrapping_key(target: &HsmUnderTest<'_>, value: &[u8]) -> Result<ObjectHandle, Fault> {
+/// Imports a wrapping key with this value, and [`KWP_DATA`] as a key to wrap.
+fn import_keys(target: &HsmUnderTest<'_>, value: &[u8]) -> Result<[ObjectHandle; 2], Fault> {
     let usage =
         [Attribute::Wrap(true), Attribute::Unwrap(true), Attribute::Sensitive(true), Attribute::Extractable(false)];
-    target.import_key(KeyType::AES, value, &usage)
-}
-
-fn data(target: &HsmUnderTest<'_>) -> Result<ObjectHandle, Fault> {
+    let key = target.import_key(KeyType::AES, value, &usage)?;
     let usage = [Attribute::Sensitive(true), Attribute::Extractable(true)];
-    target.import_key(KeyType::GENERIC_SECRET, &KWP_DATA, &usage)
+    Ok([key, target.import_key(KeyType::GENERIC_SECRET, &KWP_DATA, &usage)?])
 }
 
 pub fn odd_length(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
-    let key = import_wrapping_key(target, &[7; 32])?;
-    let data = data(target)?;
-    let wrapped = target.call_raw("C_WrapKey", |s| s.wrap_key(&Mechanism::AesKeyWrap, key, data));
+    let [key, data] = match import_keys(target, &[7; 32]) {
+        Ok(keys) => keys,
+        Err(fault) => return Ok(vec![untested(fault.error)]),
+    };
+    let (kw, _) = find_kw(target)?;
+    let wrapped = target.call_raw("C_WrapKey", |s| s.wrap_key(&by_number(kw), key, data));
     Ok(vec![match wrapped {
         Err(e) => new_finding(Verdict::Ok, format!("20 bytes are refused ({})", Fault::from(e).error)),
         Ok(bytes) => new_finding(
@@ -105,18 +117,25 @@ pub fn odd_length(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
 }
 
 pub fn kwp(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
-    let key = import_wrapping_key(target, &KWP_KEY)?;
-    let data = data(target)?;
-    let standard = Mechanism::VendorDefined(standard_kwp());
+    let [key, data] = match import_keys(target, &KWP_KEY) {
+        Ok(keys) => keys,
+        Err(fault) => return Ok(vec![untested(fault.error)]),
+    };
+    let standard = [KWP_MECHANISM, KEY_WRAP_PAD];
+    let known = target.built_in_profile()?.kwp_mechanism;
     let mut findings = Vec::new();
     let mut recorded = false;
-    for (mechanism_number, mechanism) in [(KWP_MECHANISM, standard), (KEY_WRAP_PAD, Mechanism::AesKeyWrapPad)] {
-        let result = target.call_raw("C_WrapKey", |s| s.wrap_key(&mechanism, key, data));
+    for number in standard.into_iter().chain(known.filter(|number| !standard.contains(number))) {
+        let result = target.call_raw("C_WrapKey", |s| s.wrap_key(&by_number(number), key, data));
         if !recorded && result.as_deref().is_ok_and(is_kwp) {
             recorded = true;
-            target.record_capability("kwp_mechanism", mechanism_number);
+            target.record_capability("kwp_mechanism", format!("{number:#06x}"));
         }
-        findings.push(kwp_finding(mechanism_number, result).optional());
+        let finding = kwp_finding(number, result);
+        if !recorded && known == Some(number) && finding.verdict != Verdict::Untested {
+            target.record_capability("kwp_mechanism", OMITTED);
+        }
+        findings.push(finding.optional());
     }
     Ok(findings)
 }
@@ -142,7 +161,11 @@ fn kwp_finding(mechanism_number: u64, result: Result<Vec<u8>, Error>) -> Finding
                 "do not set `kwp_mechanism` to this number: backups made with it may be unrecoverable"
             })
         }
-        Err(e) => new_finding(Verdict::NotOffered, format!("{mechanism_number:#06x}: {}", Fault::from(e).error)),
+        Err(e @ Error::Pkcs11(RvError::MechanismInvalid, _)) => {
+            new_finding(Verdict::NotOffered, format!("{mechanism_number:#06x}: {}", Fault::from(e).error))
+        }
+        // The HSM may object to the test keys, and not to the mechanism.
+        Err(e) => untested(format!("{mechanism_number:#06x}: {}", Fault::from(e).error)),
     }
 }
 
