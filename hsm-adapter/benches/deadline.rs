@@ -11,7 +11,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::Thread;
 use std::time::{Duration, Instant};
 use tally_hsm_adapter::testing::SoftHsmToken;
-use tally_hsm_adapter::{Config, Mode, PinSource, Pkcs11Hsm, RemoteConfig, RemoteHsm, Role, provision};
+use tally_hsm_adapter::{Config, Level, Mode, PinSource, Pkcs11Hsm, RemoteConfig, RemoteHsm, Role, provision};
 use tally_ports::Pending;
 use tally_ports::hsm::{Hsm, HsmError};
 
@@ -111,6 +111,8 @@ fn remote(dir: &Path) -> RemoteConfig {
         deadline: DEADLINE,
         role: Role::Only,
         recoverable: false,
+        level: Level::Full,
+        modifiable_keys: false,
         mode: Mode::Production,
         profile: None,
         log_level: "error".into(),

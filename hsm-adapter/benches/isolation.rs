@@ -23,7 +23,7 @@ use std::thread::Thread;
 use std::time::{Duration, Instant};
 use tally_domain::SecretBytes;
 use tally_hsm_adapter::testing::SoftHsmToken;
-use tally_hsm_adapter::{Mode, PinSource, Pkcs11Hsm, RemoteConfig, RemoteHsm, Role, provision};
+use tally_hsm_adapter::{Level, Mode, PinSource, Pkcs11Hsm, RemoteConfig, RemoteHsm, Role, provision};
 use tally_ports::Pending;
 use tally_ports::hsm::{Hsm, IndexKeyId, SealingKeyId, VaultHsm, VaultKey};
 
@@ -123,6 +123,8 @@ fn remote(token: &SoftHsmToken) -> RemoteConfig {
         deadline: Duration::from_secs(30),
         role: Role::Only,
         recoverable: false,
+        level: Level::Full,
+        modifiable_keys: false,
         mode: Mode::Production,
         profile: None,
         log_level: "warn".into(),

@@ -3,6 +3,7 @@
 //! A profile is a TOML file that describes the capabilities and quirks of an HSM model.
 
 use crate::fault::config_error;
+use crate::health::Operation;
 use crate::profile::Profile;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
@@ -12,6 +13,12 @@ use tally_ports::hsm::HsmError;
 
 /// Maximum number of workers. HSMs allow few sessions, and each worker is a thread.
 pub const WORKERS_MAX: u32 = 64;
+
+/// The usual label of the identity key at the level `shares`.
+pub const IDENTITY_KEY_DEFAULT: &str = "tally-identity";
+
+/// The usual label of the RSA key at the level `shares`.
+pub const SEALING_KEY_DEFAULT: &str = "tally-sealing-1";
 
 /// The location of a node's HSM, and the settings for using it.
 pub struct Config {
@@ -35,6 +42,48 @@ pub struct Config {
     pub recoverable: bool,
     /// Whether modules that record the calls passing through them may be used.
     pub mode: Mode,
+    /// What the node asks of the HSM.
+    pub level: Level,
+    /// Whether the operator accepts keys whose attributes can be changed, as AWS CloudHSM requires.
+    pub modifiable_keys: bool,
+}
+
+/// What a node asks of its HSM.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Level {
+    /// Every operation. The node creates its own keys.
+    #[default]
+    Full,
+    /// Only the identity's signatures and sealing, with two key pairs that the operator created.
+    Shares {
+        /// The label of the P-256 key.
+        identity_key: String,
+        /// The label of the RSA key.
+        sealing_key: String,
+    },
+}
+
+impl Level {
+    /// Whether this is [`Level::Shares`].
+    pub fn is_shares(&self) -> bool {
+        matches!(self, Self::Shares { .. })
+    }
+
+    /// Refuses an operation that this level offers for no key.
+    pub(crate) fn admit(&self, operation: Operation) -> Result<(), HsmError> {
+        use Operation as O;
+        match operation {
+            O::Sign | O::CreateKey | O::Seal | O::Unseal | O::DestroyKey | O::HealthCheck => Ok(()),
+            _ if self.is_shares() => Err(not_offered(operation.name())),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The refusal of something that needs the full level.
+pub fn not_offered(what: &str) -> HsmError {
+    HsmError::Unsupported { detail: format!("{what}: this node's HSM only protects shares; choose another home node") }
 }
 
 /// Whether a node may load PKCS#11 modules that record its calls.
@@ -61,6 +110,9 @@ pub enum Role {
 impl Config {
     /// Refuses settings that cannot work.
     pub(crate) fn check(&self) -> Result<(), HsmError> {
+        if self.level.is_shares() && self.role != Role::Only {
+            return Err(config_error("a standby needs the full level: remove `[hsm.standby]`".into()));
+        }
         Self::check_limits(self.workers, self.deadline)
     }
 

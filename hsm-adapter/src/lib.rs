@@ -3,7 +3,7 @@
 //! The adapter finds the HSM by label and serial number, logs in once, and signs with the node's identity key. It
 //! creates sealing keys that never leave the HSM, and encrypts and decrypts with them. It creates signing keys for
 //! clients and signs with them. It creates KEKs, and uses them to wrap data keys from the HSM or plaintext from
-//! clients.
+//! clients. A small device only signs and seals, with two keys that its operator created (`shares_level`).
 //!
 //! Every operation finishes by its deadline or reports a timeout. The adapter survives lost sessions, hung calls,
 //! errors and incorrect results from the module, and reconnects when the HSM recovers.
@@ -83,7 +83,7 @@ mod worker_session;
 #[cfg(feature = "testing")]
 pub mod testing;
 
-pub use config::{Config, Mode, Role, WORKERS_MAX};
+pub use config::{Config, IDENTITY_KEY_DEFAULT, Level, Mode, Role, SEALING_KEY_DEFAULT, WORKERS_MAX};
 pub use hsm::{Pkcs11Hsm, provision};
 pub use offline::OfflineHsm;
 pub use pair::HsmPair;

@@ -1,7 +1,7 @@
 //! An HSM that holds a recovery key, on a machine without a node. It is used interactively, so it needs no workers or
 //! deadlines.
 
-use crate::config::{Config, Mode, Role};
+use crate::config::{Config, Level, Mode, Role};
 use crate::deadline::OpDeadline;
 use crate::fault::{Fault, config_error};
 use crate::module::{LoginGuard, Module};
@@ -36,6 +36,8 @@ impl OfflineHsm {
     pub fn connect(module: &Path, label: &str, pin: SecretBytes) -> Result<Self, HsmError> {
         let config = Config {
             recoverable: false,
+            level: Level::Full,
+            modifiable_keys: false,
             module: module.to_owned(),
             token_label: label.to_owned(),
             token_serial: None,

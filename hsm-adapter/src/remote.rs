@@ -9,7 +9,7 @@ mod partner;
 mod supervisor;
 mod vault;
 
-use crate::config::{Config, Mode, Role};
+use crate::config::{Config, Level, Mode, Role};
 use crate::fault::{Fault, config_error};
 use crate::health::Operation;
 use crate::hsm::CONNECT_TIMEOUT;
@@ -59,6 +59,10 @@ pub struct RemoteConfig {
     pub recoverable: bool,
     /// Whether modules that record the calls passing through them may be used.
     pub mode: Mode,
+    /// What the node asks of the HSM.
+    pub level: Level,
+    /// Whether the operator accepts keys whose attributes can be changed, as AWS CloudHSM requires.
+    pub modifiable_keys: bool,
     /// The operator's capability profile for the HSM, which overrides the built-in profile of its model.
     pub profile: Option<Profile>,
     /// The log filter for `hsmd`, which writes to this process's standard error.
@@ -122,6 +126,8 @@ impl RemoteConfig {
             role,
             recoverable: self.recoverable,
             mode: self.mode,
+            level: self.level.clone(),
+            modifiable_keys: self.modifiable_keys,
             profile: self.profile.clone(),
         }
     }

@@ -2,7 +2,7 @@
 
 pub mod frames;
 
-use crate::config::{Config, Mode, Role};
+use crate::config::{Config, Level, Mode, Role};
 use crate::fault::config_error;
 use crate::pin::read_pin_file;
 use std::io::Write as _;
@@ -89,6 +89,8 @@ impl SoftHsmToken {
             profile: None,
             role: Role::Only,
             recoverable: false,
+            level: Level::Full,
+            modifiable_keys: false,
             mode: Mode::Production,
         })
     }

@@ -8,6 +8,7 @@ mod import;
 mod kek;
 mod lookup;
 pub mod seal;
+mod shares_level;
 mod signing_keys;
 mod transfer;
 mod vault;
@@ -15,7 +16,7 @@ mod vault;
 pub use transfer::{Proof, TransportKey, oaep};
 use vault::StrictKeys;
 
-use crate::config::Role;
+use crate::config::{Level, Role};
 use crate::deadline::OpDeadline;
 use crate::fault::{Fault, FaultClass};
 use crate::gate::{ObjectLock, WorkerId};
@@ -26,6 +27,7 @@ use crate::profile::{Capabilities, GcmIv, Profile};
 use crate::templates::Templates;
 use cryptoki::object::ObjectHandle;
 use cryptoki::session::{Session, SessionState};
+use parking_lot::Mutex;
 use std::cell::RefCell;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
@@ -68,6 +70,25 @@ pub struct SharedState {
     /// Counts the requests to discard all unwrapped data keys. Each session compares it with its own count before it
     /// uses a data key.
     pub discard_count: AtomicU64,
+    pub level: Level,
+    /// Takes the place of `capabilities` at the level `shares`.
+    pub operator_keys: OnceLock<shares_level::OperatorKeys>,
+    /// When the identity key last signed, unless a session has been closed since, as after a device fault.
+    pub last_signed: Mutex<Option<Instant>>,
+}
+
+impl SharedState {
+    /// What the HSM offers, in one line.
+    pub fn summary(&self) -> String {
+        let shares = self.operator_keys.get().map(|keys| format!("level shares, RSA-OAEP with {:?}", keys.hash));
+        shares.or_else(|| self.capabilities.get().map(Capabilities::summary)).unwrap_or_default()
+    }
+
+    /// What its operator should know.
+    pub fn warnings(&self) -> Vec<String> {
+        let full = self.capabilities.get().map(Capabilities::warnings);
+        full.or_else(|| self.operator_keys.get().map(|keys| keys.warnings.clone())).unwrap_or_default()
+    }
 }
 
 /// One session and what is needed to replace it.
@@ -132,6 +153,10 @@ impl WorkerSession {
 
     /// Creates a key. Fails if the HSM already has it, unless our own first attempt may have created it.
     pub fn create_key(&self, key: Key, attempt: Attempt) -> Result<(), Fault> {
+        // The operator's keys stand for the identity key and all sealing keys. `Level::admit` refuses the others.
+        if self.shared.level.is_shares() {
+            return Ok(());
+        }
         {
             let _changing = self.lock_exclusive()?;
             match self.find(key)? {
@@ -152,13 +177,23 @@ impl WorkerSession {
         self.test_key(key)
     }
 
-    /// Creates the identity key if there is none.
+    /// Creates the identity key if there is none, except at the level `shares`.
     pub fn ensure_identity(&self) -> Result<(), Fault> {
+        if !self.shared.level.is_shares() {
+            let _changing = self.lock_exclusive()?;
+            if self.find(Key::Identity)?.is_none() {
+                shares_level::lookup::refuse_operator_keys(self.session()?)?;
+            }
+        }
         self.create_key(Key::Identity, Attempt::Retry)
     }
 
     /// Destroys a key. Fails if the HSM does not have it, unless our own first attempt may have destroyed it.
     pub fn destroy(&self, key: Key, attempt: Attempt) -> Result<(), Fault> {
+        // This level has created no object, so it has none to erase.
+        if self.shared.level.is_shares() {
+            return Ok(());
+        }
         let _changing = self.lock_exclusive()?;
         self.shared.token.evict_handles(key);
         let found = self.find(key)?;
@@ -189,7 +224,10 @@ impl WorkerSession {
             }
         }
         let exclusive = self.lock_exclusive()?;
-        let found = self.locate(key)?.ok_or_else(|| self.missing_key_fault(key))?;
+        let found = match self.shared.level {
+            Level::Full => self.locate(key)?.ok_or_else(|| self.missing_key_fault(key))?,
+            Level::Shares { .. } => shares_level::lookup::private_key(self, key)?,
+        };
         let _using = exclusive.downgrade().ok_or_else(|| self.op_deadline.timeout_fault())?;
         self.shared.token.cache_handle(open_session, key, found);
         // A module may still describe a key that it can no longer use, so a retry must search.
@@ -210,9 +248,13 @@ impl WorkerSession {
 
     /// Returns the public identity key, after checking that it verifies a signature by the private key.
     pub fn identity(&self) -> Result<VerifyingKey, Fault> {
+        if self.shared.level.is_shares() {
+            return shares_level::self_test(self);
+        }
         let public = {
             let _changing = self.lock_exclusive()?;
             if self.find(Key::Identity)?.is_none() {
+                shares_level::lookup::refuse_operator_keys(self.session()?)?;
                 return Err(self.missing_key_fault(Key::Identity));
             }
             identity::public(self.session()?)?.0
@@ -224,6 +266,7 @@ impl WorkerSession {
     /// prove nothing, because a re-initialised HSM keeps them.
     pub fn probe(&self) -> Result<(), Fault> {
         match self.shared.identity.get() {
+            Some(identity) if self.shared.level.is_shares() => shares_level::probe(self, identity),
             Some(identity) => self.sign(identity, PROBE).map(|_| ()),
             None => Ok(()),
         }
@@ -231,11 +274,19 @@ impl WorkerSession {
 
     /// Signs with the identity key. The signature is verified before it is returned.
     pub fn sign(&self, identity: &VerifyingKey, message: &[u8]) -> Result<Vec<u8>, Fault> {
-        let signature = self.with_key(Key::Identity, |session, key| identity::sign(session, key, identity, message))?;
-        match identity.verify(message, &signature) {
-            Ok(()) => Ok(signature),
-            Err(_) => Err(Fault::bad_result("C_Sign", "a signature that does not verify")),
+        if message.starts_with(shares_level::format::SIGNED_PREFIX.as_bytes()) {
+            return Err(HsmError::Unsupported { detail: "signing what could pass for sealed data".into() }.into());
         }
+        self.with_key(Key::Identity, |_, key| self.sign_with(key, identity, message))
+    }
+
+    fn sign_with(&self, key: ObjectHandle, identity: &VerifyingKey, message: &[u8]) -> Result<Vec<u8>, Fault> {
+        let signature = identity::sign(self.session()?, key, identity, message)?;
+        if identity.verify(message, &signature).is_err() {
+            return Err(Fault::bad_result("C_Sign", "a signature that does not verify"));
+        }
+        *self.shared.last_signed.lock() = Some(Instant::now());
+        Ok(signature)
     }
 
     /// Whether the caller or this HSM generates the AES-GCM IVs.
@@ -250,7 +301,7 @@ impl WorkerSession {
 
     /// The attribute templates that this HSM accepts.
     pub fn templates(&self) -> Templates {
-        self.shared.profile.templates
+        self.shared.profile.key_templates()
     }
 
     /// The settings that determine the attributes of this HSM's keys.
@@ -330,10 +381,19 @@ impl WorkerSession {
         }
         self.shared.token.renew_login(&self.shared.pin, &self.op_deadline)?;
         self.session = Some(self.shared.token.open_session()?);
-        self.probe().inspect_err(|_| self.close_session())
+        self.prepare_session().inspect_err(|_| self.close_session())
+    }
+
+    fn prepare_session(&self) -> Result<(), Fault> {
+        // NetHSM's module needs a login in each session, even one that it reports as logged in.
+        if self.shared.level.is_shares() {
+            self.shared.token.log_in_session(self.session()?, &self.shared.pin, &self.op_deadline)?;
+        }
+        self.probe()
     }
 
     fn close_session(&mut self) {
+        *self.shared.last_signed.lock() = None;
         // Unwrapped data keys are destroyed with their session.
         self.strict_keys.take();
         if let Some(session) = self.session.take() {

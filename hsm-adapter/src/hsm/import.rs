@@ -16,6 +16,9 @@ impl ImportHsm for Pkcs11Hsm {
     }
 
     fn one_time_keys(&self) -> Pending<Result<Vec<OneTimePublicKey>, HsmError>> {
+        if self.shared.level.is_shares() {
+            return Box::pin(std::future::ready(Ok(Vec::new())));
+        }
         self.submit(Operation::ListKeys, |worker, _| worker.one_time_keys())
     }
 

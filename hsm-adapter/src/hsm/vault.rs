@@ -51,6 +51,9 @@ impl VaultHsm for Pkcs11Hsm {
     }
 
     fn evict_strict_keys(&self) -> Pending<Result<(), HsmError>> {
+        if self.shared.level.is_shares() {
+            return Box::pin(std::future::ready(Ok(())));
+        }
         self.submit(Operation::DestroyVaultKey, |worker, _| worker.evict_strict_keys())
     }
 }

@@ -9,7 +9,7 @@ use super::Bytes;
 use super::values::{
     WireHomeKey, WireRowCiphertext, WireSealParams, WireStrictKey, WireVaultKey, WireWrappedSigningKey,
 };
-use crate::config::{Mode, Role};
+use crate::config::{Level, Mode, Role};
 use crate::pin::PinSource;
 use crate::profile::Profile;
 use crate::worker_session::Proof;
@@ -61,6 +61,10 @@ pub struct HsmSettings {
     pub recoverable: bool,
     /// Whether modules that record calls are refused.
     pub mode: Mode,
+    /// What the node asks of the HSM.
+    pub level: Level,
+    /// Whether the operator accepts keys whose attributes can be changed, as AWS CloudHSM requires.
+    pub modifiable_keys: bool,
     /// The operator's capability profile for the HSM.
     pub profile: Option<Profile>,
 }

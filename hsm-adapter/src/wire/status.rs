@@ -28,6 +28,7 @@ struct StatusFields {
     firmware: String,
     cryptoki: String,
     capabilities: String,
+    warnings: Vec<String>,
     sessions: u32,
     hung_workers: u32,
     queued: u32,

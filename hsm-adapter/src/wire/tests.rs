@@ -87,6 +87,7 @@ fn errors_and_status_round_trip() {
             process: None,
             restarts: 0,
             capabilities: "many".into(),
+            warnings: vec!["a warning".into()],
             sessions: 4,
             hung_workers: 1,
             queued: 9,

@@ -11,7 +11,7 @@
 //! is therefore self-describing on any HSM and in any mode. The chance that an ordinary tag starts with its own IV is 1
 //! in 2^96.
 
-mod large;
+pub mod large;
 
 use crate::fault::{Fault, FaultClass};
 use crate::gcm::{PROBE, TAG_BYTES, decrypt, encrypt, overhead_bytes};
@@ -19,6 +19,7 @@ use crate::iv::IV_BYTES;
 use crate::keys::Key;
 use crate::profile::GcmIv;
 use crate::worker_session::WorkerSession;
+use crate::worker_session::shares_level::format::Context;
 use cryptoki::object::ObjectHandle;
 use cryptoki::session::Session;
 use tally_domain::SecretBytes;
@@ -46,8 +47,9 @@ const CHECK_VALUE_AAD: &[u8] = b"tally/v1/kcv";
 
 /// Encrypts under a fresh IV (S-4.3), and checks that the result decrypts before returning it.
 pub fn seal(worker: &WorkerSession, key: Key, aad: &[u8], plaintext: &[u8]) -> Result<Vec<u8>, Fault> {
-    match key {
-        Key::Sealing(_) if plaintext.len() > IN_HSM_MAX_BYTES => large::seal(worker, key, aad, plaintext),
+    match (key, worker.shared.operator_keys.get()) {
+        (Key::Sealing(id), Some(keys)) => keys.seal(worker, Context { id, aad }, plaintext),
+        (Key::Sealing(_), None) if plaintext.len() > IN_HSM_MAX_BYTES => large::seal(worker, key, aad, plaintext),
         _ => seal_in_hsm(worker, key, aad, plaintext),
     }
 }
@@ -68,8 +70,9 @@ fn seal_in_hsm(worker: &WorkerSession, key: Key, aad: &[u8], plaintext: &[u8]) -
 
 /// Decrypts the output of [`seal`].
 pub fn open(worker: &WorkerSession, key: Key, aad: &[u8], sealed: &[u8]) -> Result<SecretBytes, Fault> {
-    match (key, sealed) {
-        (Key::Sealing(_), [large::FORMAT, rest @ ..]) => large::open(worker, key, aad, rest),
+    match (key, worker.shared.operator_keys.get(), sealed) {
+        (Key::Sealing(id), Some(keys), _) => keys.open(worker, Context { id, aad }, sealed),
+        (Key::Sealing(_), None, [large::FORMAT, rest @ ..]) => large::open(worker, key, aad, rest),
         _ => open_in_hsm(worker, key, aad, sealed),
     }
 }

@@ -8,7 +8,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::Thread;
 use std::time::{Duration, Instant};
 use tally_hsm_adapter::testing::SoftHsmToken;
-use tally_hsm_adapter::{Mode, PinSource, RemoteConfig, RemoteHsm, Role, provision_remote};
+use tally_hsm_adapter::{Level, Mode, PinSource, RemoteConfig, RemoteHsm, Role, provision_remote};
 use tally_ports::Pending;
 use tally_ports::hsm::Hsm as _;
 use tempfile::TempDir;
@@ -48,6 +48,8 @@ impl Fixture {
             deadline: DEADLINE,
             role: Role::Only,
             recoverable: false,
+            level: Level::Full,
+            modifiable_keys: false,
             mode: Mode::Production,
             profile: None,
             log_level: "info".into(),

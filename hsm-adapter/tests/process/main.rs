@@ -13,3 +13,4 @@ mod fixture;
 mod pair;
 mod remote;
 mod shared_token;
+mod shares_level;

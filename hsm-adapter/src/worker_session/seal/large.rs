@@ -23,17 +23,10 @@ pub const FORMAT: u8 = 4;
 
 /// Encrypts, and checks that the result decrypts before returning it.
 pub fn seal(worker: &WorkerSession, key: Key, aad: &[u8], plaintext: &[u8]) -> Result<Vec<u8>, Fault> {
-    let cipher_fault = || Fault::bad_result("sealing", "a fault of AES-GCM in software");
-    let mut data_key = Zeroizing::new([0; 32]);
-    aws_lc_rs::rand::fill(data_key.as_mut_slice()).map_err(|_| cipher_fault())?;
-    let sealed_key = seal_in_hsm(worker, key, &key_aad(aad), data_key.as_slice())?;
+    let (data_key, body) = encrypt_body(aad, plaintext)?;
+    let sealed_key = seal_in_hsm(worker, key, &key_aad(aad), data_key.expose())?;
     let length = u16::try_from(sealed_key.len()).map_err(|_| cipher_fault())?;
-    let cipher = cipher(data_key.as_slice()).ok_or_else(cipher_fault)?;
-    // Reserve space for the tag up front, because a growing buffer leaves a copy in freed memory.
-    let mut body = Zeroizing::new(Vec::with_capacity(plaintext.len() + TAG_BYTES));
-    body.extend_from_slice(plaintext);
-    cipher.seal_in_place_append_tag(zero_nonce(), Aad::from(aad), &mut *body).map_err(|_| cipher_fault())?;
-    decrypt_body(&cipher, aad, &body).filter(|round_trip| round_trip.expose() == plaintext).ok_or_else(cipher_fault)?;
+    decrypt_body(&data_key, aad, &body).filter(|opened| opened.expose() == plaintext).ok_or_else(cipher_fault)?;
     Ok([&[FORMAT], length.to_be_bytes().as_slice(), &sealed_key, &body].concat())
 }
 
@@ -45,13 +38,29 @@ pub fn open(worker: &WorkerSession, key: Key, aad: &[u8], sealed: &[u8]) -> Resu
     let parts = rest.split_at_checked(length).filter(|_| length <= super::IN_HSM_MAX_BYTES);
     let (sealed_key, body) = parts.ok_or(HsmError::Integrity)?;
     let data_key = open_in_hsm(worker, key, &key_aad(aad), sealed_key)?;
-    Ok(cipher(data_key.expose()).and_then(|cipher| decrypt_body(&cipher, aad, body)).ok_or(HsmError::Integrity)?)
+    Ok(decrypt_body(&data_key, aad, body).ok_or(HsmError::Integrity)?)
 }
 
-fn decrypt_body(cipher: &LessSafeKey, aad: &[u8], body: &[u8]) -> Option<SecretBytes> {
+/// Encrypts under a fresh data key. Returns that key, and the ciphertext with its tag.
+pub fn encrypt_body(aad: &[u8], plaintext: &[u8]) -> Result<(SecretBytes, Vec<u8>), Fault> {
+    let mut data_key = Zeroizing::new([0; 32]);
+    aws_lc_rs::rand::fill(data_key.as_mut_slice()).map_err(|_| cipher_fault())?;
+    let cipher = cipher(data_key.as_slice()).ok_or_else(cipher_fault)?;
+    // Reserve space for the tag up front, because a growing buffer leaves a copy in freed memory.
+    let mut body = Zeroizing::new(Vec::with_capacity(plaintext.len() + TAG_BYTES));
+    body.extend_from_slice(plaintext);
+    cipher.seal_in_place_append_tag(zero_nonce(), Aad::from(aad), &mut *body).map_err(|_| cipher_fault())?;
+    Ok((SecretBytes::new(data_key.to_vec()), body.to_vec()))
+}
+
+pub fn decrypt_body(data_key: &SecretBytes, aad: &[u8], body: &[u8]) -> Option<SecretBytes> {
     let mut body = Zeroizing::new(body.to_vec());
-    let plaintext = cipher.open_in_place(zero_nonce(), Aad::from(aad), &mut body).ok()?;
+    let plaintext = cipher(data_key.expose())?.open_in_place(zero_nonce(), Aad::from(aad), &mut body).ok()?;
     Some(SecretBytes::new(plaintext.to_vec()))
+}
+
+fn cipher_fault() -> Fault {
+    Fault::bad_result("sealing", "a fault of AES-GCM in software")
 }
 
 fn cipher(data_key: &[u8]) -> Option<LessSafeKey> {

@@ -17,6 +17,8 @@ fn hello(version: &str, pin: &str) -> Hello {
         deadline_ms: 1_000,
         role: tally_hsm_adapter::Role::Only,
         recoverable: false,
+        level: tally_hsm_adapter::Level::Full,
+        modifiable_keys: false,
         mode: tally_hsm_adapter::Mode::Production,
         profile: None,
     };

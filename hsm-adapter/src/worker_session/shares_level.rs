@@ -1,0 +1,79 @@
+//! The level `shares`, for small devices (docs/adr/0064). The HSM holds two key pairs that its operator created: a
+//! P-256 identity key, and an RSA key under which all data is sealed. The adapter creates and destroys nothing.
+
+pub mod format;
+pub mod lookup;
+
+use super::{PROBE, WorkerSession};
+use crate::fault::{Fault, FaultClass};
+use crate::keys::Key;
+use format::{Context, OaepHash, PublicKeys};
+use std::time::Duration;
+use tally_domain::SecretBytes;
+use tally_domain::dsse::VerifyingKey;
+use tally_ports::hsm::{HsmError, SealingKeyId};
+
+/// How long a signature counts as a passed health check. Checks then take at most an eighth of the time of a device
+/// that needs 600 ms to sign, however often the status is requested.
+const SIGNATURE_PROVES_HEALTH_FOR: Duration = Duration::from_secs(5);
+
+/// The RSA key serves every sealing ID, so its handle is cached under one.
+const RSA_KEY: Key = Key::Sealing(SealingKeyId([0; 16]));
+
+/// The operator's two keys.
+pub struct OperatorKeys {
+    public: PublicKeys,
+    /// The hash for newly sealed data.
+    pub hash: OaepHash,
+    pub warnings: Vec<String>,
+}
+
+impl OperatorKeys {
+    /// Encrypts and signs, and checks that the HSM opens the result before returning it.
+    pub fn seal(&self, worker: &WorkerSession, context: Context<'_>, plaintext: &[u8]) -> Result<Vec<u8>, Fault> {
+        let sealed = self.public.seal(self.hash, context, plaintext, |message| {
+            worker.with_key(Key::Identity, |_, key| worker.sign_with(key, &self.public.identity, message))
+        })?;
+        if self.open(worker, context, &sealed)?.expose() != plaintext {
+            return Err(Fault::bad_result("sealing", "a ciphertext that decrypts to the wrong plaintext"));
+        }
+        Ok(sealed)
+    }
+
+    pub fn open(&self, worker: &WorkerSession, context: Context<'_>, sealed: &[u8]) -> Result<SecretBytes, Fault> {
+        self.public.open(context, sealed, |hash, encrypted| {
+            match worker.with_key(RSA_KEY, |session, key| Ok(session.decrypt(&hash.mechanism(), key, encrypted)?)) {
+                // The signature has shown that the data is intact.
+                Err(e) if e.error == HsmError::Integrity => Err(Fault::bad_result("C_Decrypt", "intact data")),
+                outcome => outcome.map(SecretBytes::new),
+            }
+        })
+    }
+}
+
+/// Finds the keys and seals test data, which chooses the hash and proves that the halves match. Returns the identity.
+pub fn self_test(worker: &WorkerSession) -> Result<VerifyingKey, Fault> {
+    let mut keys = lookup::operator_keys(worker)?;
+    let context = Context { id: SealingKeyId([0; 16]), aad: PROBE };
+    match keys.seal(worker, context, PROBE) {
+        Err(refusal) if refusal.class == FaultClass::Refused => {
+            keys.hash = OaepHash::Sha1;
+            keys.seal(worker, context, PROBE)?
+        }
+        outcome => outcome?,
+    };
+    Ok(worker.shared.operator_keys.get_or_init(|| keys).public.identity.clone())
+}
+
+/// Health check: fails unless the HSM has just signed, or signs now.
+pub fn probe(worker: &WorkerSession, identity: &VerifyingKey) -> Result<(), Fault> {
+    let is_due = || worker.shared.last_signed.lock().is_none_or(|at| at.elapsed() >= SIGNATURE_PROVES_HEALTH_FOR);
+    if is_due() {
+        // The lock waits for signatures in progress, so concurrent checks share one.
+        let _alone = worker.lock_exclusive()?;
+        if is_due() {
+            worker.sign_with(lookup::private_key(worker, Key::Identity)?, identity, PROBE)?;
+        }
+    }
+    Ok(())
+}
