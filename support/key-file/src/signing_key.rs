@@ -2,13 +2,13 @@
 
 mod decrypt;
 mod error;
+mod pem;
 mod pkcs12;
 mod private;
 
 pub use error::SigningKeyError;
 
 use crate::KEY_FILE_MAX_BYTES;
-use base64::prelude::{BASE64_STANDARD, Engine as _};
 use decrypt::Decryptor;
 use der::asn1::AnyRef;
 use der::{Decode as _, Tag, Tagged as _};
@@ -28,7 +28,7 @@ pub struct SigningKeyFile {
 }
 
 impl SigningKeyFile {
-    /// Reads PKCS#8 (plain or encrypted), PKCS#1 and SEC1, each as PEM or DER, and PKCS#12.
+    /// Reads PKCS#8, PKCS#1 and SEC1, each as PEM or DER, and PKCS#12. Each may be encrypted.
     ///
     /// # Errors
     /// Unless the file has exactly one key, of a supported type. After [`SigningKeyError::NeedsPassword`], call again
@@ -66,35 +66,8 @@ impl Contents<'_> {
             [0x30, 0x80, ..] => Err(SigningKeyError::UnsupportedProtection),
             // A long sequence, or a short one that starts with a version. No text starts like this.
             [0x30, 0x81..=0x84, ..] | [0x30, _, 0x02, ..] => self.read_der(bytes),
-            _ => {
-                // Text around the blocks may have any encoding: OpenSSL prints a key's name there in Latin-1.
-                let text = tally_domain::text::read(bytes).unwrap_or_else(|_| String::from_utf8_lossy(bytes));
-                self.read_pem(&Zeroizing::new(text.into_owned()))
-            }
+            _ => self.read_pem(bytes),
         }
-    }
-
-    fn read_pem(&mut self, text: &str) -> Result<()> {
-        const BEGIN: &str = "-----BEGIN ";
-        if !text.contains(BEGIN) {
-            return Err(SigningKeyError::UnknownFormat);
-        }
-        for block in text.split(BEGIN).skip(1) {
-            let (label, rest) = block.split_once("-----").ok_or(SigningKeyError::Damaged)?;
-            let (body, _) = rest.split_once("-----END ").ok_or(SigningKeyError::Damaged)?;
-            match label {
-                "OPENSSH PRIVATE KEY" => return Err(SigningKeyError::OpenSsh),
-                _ if body.contains("Proc-Type:") => return Err(SigningKeyError::TraditionalEncryption),
-                "PRIVATE KEY" | "ENCRYPTED PRIVATE KEY" | "RSA PRIVATE KEY" | "EC PRIVATE KEY" => {
-                    self.read_der(&decode_base64(body)?)?;
-                }
-                "DSA PRIVATE KEY" => return Err(SigningKeyError::Algorithm),
-                _ if label.contains("PRIVATE KEY") => return Err(SigningKeyError::UnknownFormat),
-                // Such as certificates, and EC PARAMETERS, which the key repeats.
-                _ => {}
-            }
-        }
-        Ok(())
     }
 
     /// The structure tells the format, so a key under the PEM label of another format is read too.
@@ -114,15 +87,6 @@ impl Contents<'_> {
         }
         Ok(())
     }
-}
-
-/// Both buffers have their final size from the start, because growing would leave a copy behind.
-fn decode_base64(lines: &str) -> Result<Zeroizing<Vec<u8>>> {
-    let mut joined = Zeroizing::new(String::with_capacity(lines.len()));
-    joined.extend(lines.split_whitespace());
-    let mut der = Zeroizing::new(Vec::with_capacity(lines.len()));
-    BASE64_STANDARD.decode_vec(joined.as_bytes(), &mut der).map_err(|_| SigningKeyError::Damaged)?;
-    Ok(der)
 }
 
 /// The fields borrow from the input, so they leave no copy of a secret.

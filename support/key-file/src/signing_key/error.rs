@@ -10,7 +10,7 @@ pub enum SigningKeyError {
     Empty,
     #[error(
         "the file is not PKCS#12, and has no PKCS#8, PKCS#1 or SEC1 key in PEM or DER: export the key in one of these \
-         formats. If the file is Base64 without a BEGIN line, decode it. If it is PEM, save it as UTF-8"
+         formats. If the file is Base64 without a BEGIN line, decode it"
     )]
     UnknownFormat,
     #[error("the file is damaged or incomplete: copy or export it again")]
@@ -26,10 +26,6 @@ pub enum SigningKeyError {
     NeedsPassword,
     #[error("the password is wrong, or the file is damaged: check the password, including its case and any spaces")]
     WrongPassword,
-    #[error(
-        "the key has OpenSSL's traditional encryption: convert it with `openssl pkcs8 -topk8 -in FILE -out new.pem`"
-    )]
-    TraditionalEncryption,
     #[error("the file's encryption or encoding is not supported: {CONVERT}")]
     UnsupportedProtection,
     #[error("the file needs more than {} iterations of password hashing: {CONVERT}", super::decrypt::ITERATIONS_MAX)]

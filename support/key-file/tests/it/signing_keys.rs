@@ -51,11 +51,30 @@ fn pkcs12_is_read_as_each_tool_writes_it() {
         ("rsa2048.legacy.p12", Some("tiger")),
         ("java.p12", Some("tigers")),
         ("unicode.p12", Some("tïger虎")),
+        ("pbmac1.p12", Some("tïger虎")),
+        ("pbmac1-sha512.p12", Some("tiger")),
+        ("bytewise.p12", Some("tïger")),
         ("open.p12", None),
     ] {
         let key = read(name, password);
         assert_eq!(*key.pkcs8, der("rsa2048.pem"), "{name}");
     }
+}
+
+#[test]
+fn traditional_encryption_is_read_with_each_usual_cipher() {
+    for cipher in ["", "-aes128", "-aes192", "-des3", "-des"] {
+        assert_eq!(*read(&format!("traditional{cipher}.pem"), Some("tiger")).pkcs8, der("p256.pem"), "{cipher}");
+    }
+}
+
+#[test]
+fn a_changed_pbmac1_tag_is_refused() {
+    let mut file = bytes("pbmac1-sha512.p12");
+    // Only a salt and a count follow the 64 bytes of the tag.
+    let in_tag = file.len() - 40;
+    file[in_tag] ^= 1;
+    assert_eq!(failure(&file, Some("tiger")), Some(Error::WrongPassword));
 }
 
 #[test]
@@ -65,6 +84,10 @@ fn pem_is_read_as_people_save_it() {
     for file in [
         windows.encode_utf16().flat_map(u16::to_le_bytes).collect(),
         windows.into_bytes(),
+        pem.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        pem.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        pem.chars().flat_map(|character| u32::from(character).to_le_bytes()).collect(),
+        pem.replace(' ', "\u{a0}").replace('\n', "\u{200b}\n").into_bytes(),
         pem.replace('\n', " ").into_bytes(),
         [b"0 friendlyName: M\xfcller\n", pem.as_bytes()].concat(),
     ] {
@@ -75,7 +98,9 @@ fn pem_is_read_as_people_save_it() {
 
 #[test]
 fn a_missing_password_differs_from_a_wrong_one() {
-    for name in ["p256.des.pem", "rsa2048.p12", "rsa2048.legacy.p12", "p384.no-mac.p12"] {
+    for name in
+        ["traditional.pem", "pbmac1.p12", "p256.des.pem", "rsa2048.p12", "rsa2048.legacy.p12", "p384.no-mac.p12"]
+    {
         assert_eq!(failure(&bytes(name), None), Some(Error::NeedsPassword), "{name}");
         assert_eq!(failure(&bytes(name), Some("Tiger")), Some(Error::WrongPassword), "{name}");
     }
@@ -92,7 +117,7 @@ fn a_file_that_cannot_be_imported_is_refused_with_its_cause() {
         (bytes("exponent3.pem"), Error::RsaParameters),
         (bytes("p521.pem"), Error::Curve),
         (bytes("ed448.pem"), Error::Algorithm),
-        (bytes("traditional.pem"), Error::TraditionalEncryption),
+        (text("traditional.pem").replace("AES", "CAMELLIA").into_bytes(), Error::UnsupportedProtection),
         (bytes("scrypt.pem"), Error::UnsupportedProtection),
         (bytes("slow.pem"), Error::TooManyIterations),
         (bytes("openssh.pem"), Error::OpenSsh),

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Makes the files of this folder with OpenSSL 3, Java 17 and OpenSSH. The keys are only for tests.
+# Makes the files of this folder with OpenSSL 3.4 or later, Java 17 and OpenSSH. The keys are only for tests.
 # All files named KEY.* hold the same key, and KEY.spki is its public key. Their password is "tiger".
 set -eu
 cd "$(dirname "$0")"
@@ -22,6 +22,9 @@ openssl rsa -in rsa2048.pem -traditional -out rsa2048.pkcs1.pem
 openssl ec -in p256.pem -no_public -outform der -out p256.bare.der
 openssl ec -in p256.pem -conv_form compressed -out p256.compressed.pem
 openssl ec -in p256.pem -aes256 -passout pass:tiger -out traditional.pem
+for cipher in aes128 aes192 des3 des; do
+    openssl ec -provider default -provider legacy -in p256.pem -$cipher -passout pass:tiger -out traditional-$cipher.pem
+done
 pkcs8() { openssl pkcs8 -topk8 -in p256.pem -passout pass:tiger -out "$@"; }
 pkcs8 p256.aes.der -outform der -iter 2
 pkcs8 p256.des.pem -v2 des3 -v2prf hmacWithSHA1
@@ -33,6 +36,10 @@ pkcs12 rsa2048.p12
 # With the attributes that Windows adds.
 pkcs12 rsa2048.legacy.p12 -legacy -keysig -LMK -CSP "Microsoft Enhanced Cryptographic Provider v1.0"
 pkcs12 unicode.p12 -legacy -keypbe aes-128-cbc -macalg sha512 -passout pass:tïger虎
+pkcs12 pbmac1.p12 -pbmac1_pbkdf2 -passout pass:tïger虎
+pkcs12 pbmac1-sha512.p12 -pbmac1_pbkdf2 -pbmac1_pbkdf2_md sha384 -macalg sha512
+# As OpenSSL 1.0.2 encoded the password "tïger".
+pkcs12 bytewise.p12 -legacy -passout pass:tÃ¯ger
 pkcs12 open.p12 -legacy -nomaciter -passout pass:
 openssl pkcs12 -export -inkey p384.pem -in issuer.pem -legacy -iter 2 -nomac -keypbe NONE -certpbe PBE-SHA1-RC2-40 \
     -passout pass:tiger -out p384.no-mac.p12
