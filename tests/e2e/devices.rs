@@ -27,6 +27,9 @@ fn move_to(cluster: &Cluster, i: usize, device: &str) {
     faults.set_rules(&format!("device {device}"));
     let env = format!("env = {{ P11FAULT_MODULE = {:?}, P11FAULT_FILE = {:?},", hsm.module, faults.env());
     replace(&config, "env = {", &env);
+    if device == "cloudhsm-5" {
+        replace(&config, "[hsm]\n", "[hsm]\nmodifiable_keys = true\n");
+    }
     replace(&config, &node.hsm.serial, &hsm.serial);
     let new = identity();
     assert!(old.starts_with("ed25519:") && new.starts_with("p256:"), "{old} {new}");
