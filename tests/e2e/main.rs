@@ -156,6 +156,7 @@ mod searches;
 mod settlement;
 mod shares;
 mod signing;
+mod small_hsms;
 mod standby;
 mod startup_errors;
 mod state_sync;
