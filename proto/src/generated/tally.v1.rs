@@ -8450,6 +8450,13 @@ pub struct GetStatusResponse {
     /// Whether the node logged a TPM quote at its start. Only an audit checks the quote.
     #[prost(bool, tag = "131")]
     pub has_tpm_quote: bool,
+    /// `full`, or `shares` if the node cannot erase old shares or be a home node. Nodes of version 0.4.0 and older do not
+    /// set it; they and their peers have the full level.
+    #[prost(string, tag = "132")]
+    pub hsm_level: ::prost::alloc::string::String,
+    /// Whether the node's operator allows modifiable keys in its HSM or its standby.
+    #[prost(bool, tag = "133")]
+    pub hsm_modifiable_keys: bool,
 }
 /// A node's health. The node reports it even while its disk hangs.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -8701,6 +8708,9 @@ pub struct HsmStatus {
     /// The number of times that the module's process has been replaced since the node started.
     #[prost(uint32, tag = "21")]
     pub restarts: u32,
+    /// Sentences for the operator, which do not affect `ok`. Set only for callers that can see all tenants.
+    #[prost(string, repeated, tag = "22")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The latency of one kind of HSM operation, measured over the most recent calls.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8755,6 +8765,9 @@ pub struct Peer {
     /// The time of the last contact with the peer. 0 if there has been none since this node started.
     #[prost(uint64, tag = "90")]
     pub last_heard_ms: u64,
+    /// `full` or `shares`, as the peer reports it. Empty if this node does not know it.
+    #[prost(string, tag = "91")]
+    pub hsm_level: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Ban {
@@ -9505,6 +9518,9 @@ pub struct Greeting {
     /// report.
     #[prost(message, repeated, tag = "30")]
     pub bans: ::prost::alloc::vec::Vec<ToldBan>,
+    /// Whether the node's HSM has the level `shares`. It is only reported to clients.
+    #[prost(bool, tag = "31")]
+    pub hsm_shares_only: bool,
 }
 /// A ban that a node reports in its heartbeat.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -179,6 +179,10 @@ pub struct BootMachine {
     /// The serial number of the PKCS#11 token.
     #[prost(string, tag = "2")]
     pub hsm_serial: ::prost::alloc::string::String,
+    /// Whether the HSM has the level `shares`, which needs edition 5. An erasure in this log then only means that the node
+    /// has deleted the share from its store: the HSM can still decrypt an old copy.
+    #[prost(bool, tag = "5")]
+    pub hsm_shares_only: bool,
     /// Only if the active bundle has edition 4 or later, and the node has a quote command.
     #[prost(oneof = "boot_machine::Quote", tags = "3, 4")]
     pub quote: ::core::option::Option<boot_machine::Quote>,
