@@ -81,6 +81,7 @@ advisories: ## Check the dependencies against the RustSec advisory database (nee
 
 test-hsm: setup ## Also run the HSM tests against Kryoptic, a second PKCS#11 module (the first build takes minutes)
 	@xtask/scripts/setup-kryoptic
+	cargo build --locked -p hsmd
 	cargo build --locked --manifest-path softhsm-tests/kryoptic/Cargo.toml --target-dir $(TARGET_DIR)/kryoptic
 	TALLY_KRYOPTIC_MODULE=$(abspath $(TARGET_DIR))/kryoptic/debug/libkryoptic_pkcs11.so \
 		cargo test --locked -p tally-softhsm-tests --features kryoptic

@@ -20,7 +20,6 @@ use crate::owner_process::CreatorProcess;
 use crate::pool::{Pool, PoolCallbacks, WorkQueue, spawn};
 use crate::probe::capabilities;
 use crate::profile::Profile;
-use crate::shares_level;
 use crate::worker_session::{Attempt, SharedState, WorkerSession, seal};
 use std::sync::atomic::AtomicU64;
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
@@ -101,9 +100,8 @@ impl Pkcs11Hsm {
         let (shared, login) = log_in(config, &step())?;
         let mut worker = WorkerSession::new(STARTUP_WORKER, Arc::clone(&shared));
         let identity = worker.run(&step(), |worker, _| worker.identity())?;
-        if shared.level.is_shares() {
-            worker.run(&step(), |worker, _| shares_level::self_test(worker))?;
-        } else {
+        // At the level `shares`, reading the identity has tested both keys.
+        if !shared.level.is_shares() {
             worker.run(&step(), |worker, _| check_keys(worker, progress))?;
             let probed = worker.run(&step(), |worker, _| capabilities(worker))?;
             shared.capabilities.get_or_init(|| probed);
@@ -370,7 +368,8 @@ pub fn log_in(config: Config, op_deadline: &OpDeadline) -> Result<(Arc<SharedSta
         profile,
         role,
         level: config.level,
-        shares: shares_level::State::default(),
+        operator_keys: OnceLock::new(),
+        last_signed: parking_lot::Mutex::default(),
         recoverable: config.recoverable,
         identity,
         capabilities,

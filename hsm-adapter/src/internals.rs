@@ -36,6 +36,6 @@ pub mod selftest {
 pub mod wire {
     pub use crate::wire::{
         Bytes, Frame, Hello, HsmSettings, Incoming, Liveness, Malformed, Outgoing, PolledSocket, ProcessTask, Request,
-        Response, WireError, WireResult, body, frame, outcome, read,
+        Response, WireError, WireResult, body, frame, outcome, read, version,
     };
 }

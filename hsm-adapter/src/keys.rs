@@ -260,9 +260,15 @@ pub fn verify_or_destroy(session: &Session, key: Key, created: ObjectHandle, rul
 
 /// Rejects an HSM that holds a private or secret key that is not ours, or that has the wrong attributes (S-4.4).
 /// Returns the keys with their handles.
-pub fn check_all_keys(session: &Session, rules: KeyRules) -> Result<Vec<(Key, ObjectHandle)>, Fault> {
+pub fn check_all_keys(
+    session: &Session,
+    objects: Vec<(ObjectClass, ObjectHandle)>,
+    rules: KeyRules,
+    progress: &dyn Fn(),
+) -> Result<Vec<(Key, ObjectHandle)>, Fault> {
     let mut keys = Vec::new();
-    for (class, handle) in stored_objects(session)? {
+    for (class, handle) in objects {
+        progress();
         let attributes = session.get_attributes(handle, &IDENTIFYING_ATTRIBUTES)?;
         let Some(key) = identify(class, &attributes) else {
             let detail = format!(
@@ -279,18 +285,27 @@ pub fn check_all_keys(session: &Session, rules: KeyRules) -> Result<Vec<(Key, Ob
 /// Lists as many of our keys as can be read before `until`, without checking their attributes.
 pub fn list(session: &Session, until: Instant) -> Result<Vec<(Key, ObjectHandle)>, Fault> {
     let mut keys = Vec::new();
-    for (class, handle) in stored_objects(session)?.into_iter().take_while(|_| Instant::now() < until) {
+    let objects = stored_objects(session, Some(until), &|| ())?;
+    for (class, handle) in objects.into_iter().take_while(|_| Instant::now() < until) {
         let attributes = session.get_attributes(handle, &IDENTIFYING_ATTRIBUTES)?;
         keys.extend(identify(class, &attributes).map(|key| (key, handle)));
     }
     Ok(keys)
 }
 
-fn stored_objects(session: &Session) -> Result<Vec<(ObjectClass, ObjectHandle)>, Fault> {
+/// Finds all private and secret keys, or as many as it can before `until`.
+pub fn stored_objects(
+    session: &Session,
+    until: Option<Instant>,
+    progress: &dyn Fn(),
+) -> Result<Vec<(ObjectClass, ObjectHandle)>, Fault> {
     let mut all = Vec::new();
     for class in [ObjectClass::PRIVATE_KEY, ObjectClass::SECRET_KEY] {
-        let handles = session.find_objects(&[Attribute::Class(class), Attribute::Token(true)])?;
-        all.extend(handles.into_iter().map(|handle| (class, handle)));
+        let handles = session.iter_objects(&[Attribute::Class(class), Attribute::Token(true)])?;
+        for handle in handles.take_while(|_| until.is_none_or(|until| Instant::now() < until)) {
+            all.push((class, handle?));
+            progress();
+        }
     }
     Ok(all)
 }

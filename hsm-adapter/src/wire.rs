@@ -4,8 +4,8 @@
 //! A frame is `length (4, little endian) || id (8, little endian) || body`, where the length covers the ID and the
 //! body. Responses carry the ID of their request and arrive in any order. A malformed frame closes the connection.
 //!
-//! Frames are never stored, and `hsmd` serves only a node of its own version. Only [`Hello`] and the error that reports
-//! a version mismatch must keep their encoding between releases.
+//! Frames are never stored, and `hsmd` serves only a node of its own version. Only the version in [`Hello`] and the
+//! error that reports a mismatch must keep their encoding between releases.
 
 mod error;
 mod incoming;
@@ -109,6 +109,11 @@ pub fn body<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Malformed> {
         Ok((body, [])) => Ok(body),
         _ => Err(Malformed),
     }
+}
+
+/// The version at the start of a [`Hello`] of any release.
+pub fn version(hello: &[u8]) -> Option<&str> {
+    postcard::take_from_bytes(hello).ok().map(|(version, _)| version)
 }
 
 #[cfg(test)]

@@ -106,7 +106,7 @@ pub fn backups(&Trial { worker, scheme, recovery }: &Trial<'_>) -> Result<(), Fa
 
 /// Imports a signing key. A backup for the one-time key has the form of an importer's file.
 pub fn import(&Trial { worker, scheme, recovery }: &Trial<'_>) -> Result<(), Fault> {
-    let one_time_key = OneTimeKeyId(OTHER_ID);
+    let one_time_key = OneTimeKeyId([5; 32]);
     worker.create_one_time_key(one_time_key, scheme)?;
     let attributes = worker.with_key(Key::OneTime(one_time_key), |session, key| {
         Ok(session.get_attributes(key, &[AttributeType::Modulus])?)

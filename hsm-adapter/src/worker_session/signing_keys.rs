@@ -45,6 +45,10 @@ impl WorkerSession {
 
     /// Destroys the remaining objects of a key pair, the private key first.
     pub fn destroy_signing_key(&self, id: ObjectId, scheme: ExactHsmScheme) -> Result<(), Fault> {
+        // A node that replaced a home node is told to destroy keys that it never had.
+        if self.shared.level.is_shares() {
+            return Ok(());
+        }
         let _pair = self.lock_key_pair(id)?;
         self.destroy(Key::Signing(id, scheme), Attempt::Retry)?;
         let _changing = self.lock_exclusive()?;

@@ -14,3 +14,4 @@ mod pair;
 mod remote;
 mod shared_token;
 mod shares_level;
+mod startup;

@@ -19,9 +19,6 @@ impl HsmNotes {
         if hsm_level == Some(HsmLevel::Shares) {
             hsm_warnings.push(format!("at the level shares, {} {}", status.info.node, HsmLevel::CANNOT_ERASE));
         }
-        if status.hsm_modifiable_keys {
-            hsm_warnings.push("modifiable keys are allowed: anybody with the PIN can change their attributes".into());
-        }
         Self { hsm_level, hsm_modifiable_keys: status.hsm_modifiable_keys, hsm_warnings }
     }
 

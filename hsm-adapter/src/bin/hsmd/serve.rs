@@ -36,6 +36,12 @@ pub fn serve(socket: UnixStream, start_log: impl FnOnce(&str, bool) -> Result<()
     let mut incoming = Incoming::new(PolledSocket(socket.try_clone()?));
     let out = Arc::new(ResponseWriter::start(socket)?);
     let Some((id, frame)) = wire::read(&mut incoming)? else { return Ok(()) };
+    // Another version may encode the rest of the frame differently.
+    if let Some(Err(error)) = wire::version(&frame).map(check_version) {
+        out.send::<()>(id, &Err(error));
+        return Ok(());
+    }
+
     let hello: Hello = wire::body(&frame).map_err(malformed)?;
     if let Err(reason) = start_log(&hello.log_level, hello.log_json) {
         out.send::<()>(id, &Err(config_error(reason)));
@@ -44,9 +50,8 @@ pub fn serve(socket: UnixStream, start_log: impl FnOnce(&str, bool) -> Result<()
     let on_progress = || out.send(Response::PROGRESS_ID, &Ok(()));
     let connect = |config| Pkcs11Hsm::connect_reporting(config, &on_progress);
     let provision = |config| Pkcs11Hsm::provision_reporting(config, &on_progress);
-    match check_version(&hello.version).map(|()| hello.task) {
-        Err(error) => out.send::<()>(id, &Err(error)),
-        Ok(ProcessTask::Serve(settings)) => match load_config(settings).and_then(connect) {
+    match hello.task {
+        ProcessTask::Serve(settings) => match load_config(settings).and_then(connect) {
             Err(error) => out.send::<()>(id, &Err(error)),
             Ok(hsm) => {
                 out.send(id, &Ok(hsm.identity()));
@@ -55,8 +60,8 @@ pub fn serve(socket: UnixStream, start_log: impl FnOnce(&str, bool) -> Result<()
                 return result;
             }
         },
-        Ok(ProcessTask::Provision(settings)) => out.send(id, &load_config(settings).and_then(provision)),
-        Ok(ProcessTask::Pair(settings)) => {
+        ProcessTask::Provision(settings) => out.send(id, &load_config(settings).and_then(provision)),
+        ProcessTask::Pair(settings) => {
             // The node ends this process when pairing takes too long.
             let op_deadline = OpDeadline::new(PAIRING, PAIRING_TIMEOUT);
             match load_config(settings)

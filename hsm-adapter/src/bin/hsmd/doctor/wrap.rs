@@ -43,9 +43,8 @@ fn find_kw(target: &HsmUnderTest<'_>) -> Result<(u64, UnwrapValueLen), Fault> {
 
 pub fn value_len(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     let (kw, probed) = find_kw(target)?;
-    if kw == CKM_AES_KEY_WRAP {
-        target.record_capability("kw_mechanism", OMITTED);
-    } else if probed != UnwrapValueLen::Unavailable {
+    // Otherwise the built-in number stays, because keys that were made with it have other attributes.
+    if kw != CKM_AES_KEY_WRAP && probed != UnwrapValueLen::Unavailable {
         target.record_capability("kw_mechanism", format!("{kw:#06x}"));
     }
     let (value, finding) = match probed {

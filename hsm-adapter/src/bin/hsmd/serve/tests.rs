@@ -43,7 +43,7 @@ fn version_mismatch_is_reported_to_the_node_before_anything_is_parsed() {
     assert!(error.contains("0.0.9") && error.contains("install both together"), "{error}");
     let error = rejection_message(&hello(env!("CARGO_PKG_VERSION"), "/nowhere/pin"), Ok(()));
     assert!(error.contains("/nowhere/pin"), "{error}");
-    assert_eq!(rejection_message(&hello("0.0.9", ""), Err("no such level".into())), "no such level");
+    assert_eq!(rejection_message(&hello(env!("CARGO_PKG_VERSION"), ""), Err("no such level".into())), "no such level");
 }
 
 #[test]
