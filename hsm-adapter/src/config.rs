@@ -44,7 +44,7 @@ pub struct Config {
     pub mode: Mode,
     /// What the node asks of the HSM.
     pub level: Level,
-    /// Whether the operator accepts keys whose attributes can be changed, as AWS CloudHSM requires.
+    /// Whether the operator accepts keys whose attributes can be changed, as AWS CloudHSM may require.
     pub modifiable_keys: bool,
 }
 

@@ -27,6 +27,8 @@ pub struct DoctorParams {
     /// The level at which the node is to use the HSM.
     #[serde(default)]
     pub level: Level,
+    /// The text of a profile that takes the place of the built-in one.
+    pub profile: Option<String>,
 }
 
 /// The result of an examination.

@@ -357,7 +357,10 @@ pub fn check_attributes(session: &Session, key: Key, handle: ObjectHandle, rules
     // Identity keys of both schemes have the same attribute types, with different values.
     let is_ecdsa = actual.contains(&Attribute::KeyType(KeyType::EC));
     let expected = expected(if is_ecdsa { ExactHsmScheme::EcdsaP256 } else { ExactHsmScheme::Ed25519 });
-    match expected.iter().find(|w| !actual.contains(w)) {
+    // An index key may be older than a change of the profile's `hmac_key_gen_mechanism`.
+    let hmac_types = [KeyType::GENERIC_SECRET, KeyType::SHA256_HMAC].map(Attribute::KeyType);
+    let is_hmac = hmac_types.iter().any(|key_type| actual.contains(key_type));
+    match expected.iter().find(|w| !(actual.contains(w) || (is_hmac && hmac_types.contains(w)))) {
         None => Ok(()),
         Some(missing) if may_be_shared && generated_locally.contains(missing) => {
             let detail = format!(

@@ -34,8 +34,10 @@ pub fn capabilities(worker: &WorkerSession) -> Result<Capabilities, Fault> {
         ec_point: identity::public(session)?.1,
         unwrap_value_len,
         kw_mechanism,
-        wraps_secrets: unwrap_value_len != UnwrapValueLen::Unavailable
-            || profile.kwp_mechanism.as_ref().is_some_and(wraps),
+        secret_value_len: match (unwrap_value_len, profile.kwp_mechanism) {
+            (UnwrapValueLen::Unavailable, Some(kwp)) => test_wrapping(session, kwp).unwrap_or(unwrap_value_len),
+            _ => unwrap_value_len,
+        },
         unused_kwp: if profile.kwp_mechanism.is_none() { kwp_numbers.find(wraps) } else { None },
         sessions_max,
         schemes: schemes::probe(token, session, profile.templates)?,

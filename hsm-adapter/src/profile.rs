@@ -141,8 +141,8 @@ pub struct ProbedCapabilities {
     pub unwrap_value_len: UnwrapValueLen,
     /// The number to use for RFC 3394.
     pub kw_mechanism: u64,
-    /// Whether it wraps secret keys, with RFC 3394 or the profile's RFC 5649.
-    pub wraps_secrets: bool,
+    /// As `unwrap_value_len`, but for the profile's RFC 5649 if the HSM has no RFC 3394.
+    pub secret_value_len: UnwrapValueLen,
     /// A number with which it seems to offer RFC 5649, although the profile names none.
     pub unused_kwp: Option<u64>,
     /// The maximum number of read-write sessions, if the HSM reports one.
@@ -187,9 +187,10 @@ impl Capabilities {
         if let Some(number) = self.probed.unused_kwp {
             warnings.push(format!(
                 "new signing keys get no backup, because the profile has no `kwp_mechanism`, although the HSM offers \
-                 {number:#06x}: write the profile again with `tally hsm doctor --out FILE`, and restart the node"
+                 one: add `kwp_mechanism = {number:#06x}` at its top, check it with `tally hsm doctor --hsm-profile \
+                 FILE`, and restart the node"
             ));
-        } else if !self.probed.wraps_secrets {
+        } else if self.probed.secret_value_len == UnwrapValueLen::Unavailable {
             warnings.push("the HSM wraps no keys, so new HSM keys, KEKs and token domains can have no backup".into());
         }
         warnings

@@ -61,7 +61,7 @@ pub struct RemoteConfig {
     pub mode: Mode,
     /// What the node asks of the HSM.
     pub level: Level,
-    /// Whether the operator accepts keys whose attributes can be changed, as AWS CloudHSM requires.
+    /// Whether the operator accepts keys whose attributes can be changed, as AWS CloudHSM may require.
     pub modifiable_keys: bool,
     /// The operator's capability profile for the HSM, which overrides the built-in profile of its model.
     pub profile: Option<Profile>,

@@ -265,6 +265,11 @@ impl WorkerSession {
     /// Health check: fails unless the HSM can sign with the identity key. The label and serial number
     /// prove nothing, because a re-initialised HSM keeps them.
     pub fn probe(&self) -> Result<(), Fault> {
+        self.probe_identity()?;
+        self.shared.operator_keys.get().map_or(Ok(()), |keys| keys.probe(self))
+    }
+
+    fn probe_identity(&self) -> Result<(), Fault> {
         match self.shared.identity.get() {
             Some(identity) if self.shared.level.is_shares() => shares_level::probe(self, identity),
             Some(identity) => self.sign(identity, PROBE).map(|_| ()),
@@ -389,7 +394,7 @@ impl WorkerSession {
         if self.shared.level.is_shares() {
             self.shared.token.log_in_session(self.session()?, &self.shared.pin, &self.op_deadline)?;
         }
-        self.probe()
+        self.probe_identity()
     }
 
     fn close_session(&mut self) {

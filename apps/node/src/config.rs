@@ -206,7 +206,7 @@ pub struct Hsm {
     pub identity_key: Option<String>,
     /// At the level `shares`, the label of the RSA key pair. The default is `tally-sealing-1`.
     pub sealing_key: Option<String>,
-    /// Allows keys whose attributes anybody with the PIN can change, as AWS CloudHSM requires. The default is `false`.
+    /// Allows keys whose attributes anybody with the PIN can change, as AWS CloudHSM may require. Defaults to `false`.
     #[serde(default)]
     pub modifiable_keys: bool,
     /// The node's standby HSM, which wraps and unwraps while the primary HSM is failing.

@@ -36,8 +36,13 @@ pub struct Trial<'a> {
 }
 
 impl Scope {
-    /// Starts as a new node does, and runs a job.
-    pub fn try_job(&self, config: Config, job: fn(&Trial<'_>) -> Result<(), Fault>) -> Result<(), Fault> {
+    /// Starts as a new node does, reports the scheme that it will try, and runs a job.
+    pub fn try_job(
+        &self,
+        config: Config,
+        job: fn(&Trial<'_>) -> Result<(), Fault>,
+        on_scheme: impl Fn(&str),
+    ) -> Result<(), Fault> {
         let recovery = RecoveryKey::get()?;
         let op_deadline = OpDeadline::new("a trial", config.deadline);
         let (shared, _login) = log_in(config, &op_deadline)?;
@@ -45,6 +50,7 @@ impl Scope {
             worker.create_key(Key::Identity, Attempt::First)?;
             let probed = capabilities(worker)?;
             let scheme = probed.probed.schemes.first().copied().unwrap_or(ExactHsmScheme::EcdsaP256);
+            on_scheme(scheme.as_str());
             shared.capabilities.get_or_init(|| probed);
             job(&Trial { worker, scheme, recovery })
         };

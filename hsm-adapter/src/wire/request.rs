@@ -63,7 +63,7 @@ pub struct HsmSettings {
     pub mode: Mode,
     /// What the node asks of the HSM.
     pub level: Level,
-    /// Whether the operator accepts keys whose attributes can be changed, as AWS CloudHSM requires.
+    /// Whether the operator accepts keys whose attributes can be changed, as AWS CloudHSM may require.
     pub modifiable_keys: bool,
     /// The operator's capability profile for the HSM.
     pub profile: Option<Profile>,

@@ -11,8 +11,9 @@ mod restore;
 use super::transfer::oaep;
 use super::{WorkerSession, seal};
 use crate::config::Role;
-use crate::fault::{Fault, config_error, confirm_refusal};
+use crate::fault::{Fault, FaultClass, config_error, confirm_refusal};
 use crate::keys::{Key, SECRET_KEY_BYTES, signing_keys, trial, verify_or_destroy};
+use crate::profile::UnwrapValueLen;
 use crate::raw_mechanism::by_number;
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, KeyType, ObjectClass, ObjectHandle};
@@ -146,7 +147,7 @@ impl WorkerSession {
 
     /// Fails unless the HSM wraps and unwraps as it did when the node connected.
     pub(super) fn test_wrapping(&self) -> Result<(), Fault> {
-        if self.shared.capabilities.get().is_some_and(|c| !c.probed.wraps_secrets) {
+        if self.shared.capabilities.get().is_some_and(|c| c.probed.secret_value_len == UnwrapValueLen::Unavailable) {
             return trial::test_generation(self.session()?);
         }
         trial::test_wrapping(self.session()?, self.number_for_secrets()).map(drop)
@@ -172,8 +173,27 @@ impl WorkerSession {
             // The first call may have stored it, and lost only its reply.
             self.find(key)?.map_or_else(|| self.unwrap_as(key, mechanism, carrier, wrapped), Ok)
         };
-        let stored = confirm_refusal(store, || self.test_wrapping())
-            .map_err(|e| e.refusal_as_lack_of(&format!("unwrapping {}", backup_of(key))))?;
+        let mut stored = confirm_refusal(store, || self.test_wrapping());
+
+        // The control stores nothing, so a repeated ambiguous error may still be a fault of the HSM's storage.
+        if let Err(Fault { class, error: HsmError::Device { .. } }) = &mut stored
+            && *class == FaultClass::Refused
+        {
+            let mut template = self.unwrap_template(key);
+            template.retain(|attribute| !matches!(attribute, Attribute::Token(_)));
+            template.push(Attribute::Token(false));
+            match self.session()?.unwrap_key(mechanism, carrier, wrapped, &template).map_err(Fault::from) {
+                Ok(copy) => {
+                    // This class closes the session, which also destroys the copy.
+                    *class = FaultClass::Unknown;
+                    let _destroyed = self.session()?.destroy_object(copy);
+                }
+                Err(fault) if fault.is_ambiguous() || fault.class == FaultClass::Refused => {}
+                Err(fault) => return Err(fault),
+            }
+        }
+
+        let stored = stored.map_err(|e| e.refusal_as_lack_of(&format!("unwrapping {}", backup_of(key))))?;
         verify_or_destroy(self.session()?, key, stored, self.rules())
     }
 
@@ -222,7 +242,10 @@ impl WorkerSession {
             session.generate_key_pair(&Mechanism::RsaPkcsKeyPairGen, &public, &self.unwrapping_key_template())?;
         temporaries.extend([private, public]);
         let encrypted = session.encrypt(&oaep, public, carrier.expose())?;
-        let template: Vec<_> = temporary_key_template(true).into_iter().chain(self.value_len_attribute()).collect();
+        let mut template = temporary_key_template(true);
+        template.retain(|attribute| !matches!(attribute, Attribute::Extractable(_) | Attribute::Wrap(_)));
+        template.extend([Attribute::Extractable(false), Attribute::Wrap(false)]);
+        template.extend(self.value_len_attribute());
         Ok(session.unwrap_key(&oaep, private, &encrypted, &template).inspect(|key| temporaries.push(*key))?)
     }
 

@@ -5,9 +5,10 @@ pub mod format;
 pub mod lookup;
 
 use super::{PROBE, WorkerSession};
-use crate::fault::{Fault, FaultClass};
+use crate::fault::{Fault, FaultClass, confirm_refusal};
 use crate::keys::Key;
 use format::{Context, OaepHash, PublicKeys};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tally_domain::SecretBytes;
 use tally_domain::dsse::VerifyingKey;
@@ -20,12 +21,15 @@ const SIGNATURE_PROVES_HEALTH_FOR: Duration = Duration::from_secs(5);
 /// The RSA key serves every sealing ID, so its handle is cached under one.
 const RSA_KEY: Key = Key::Sealing(SealingKeyId([0; 16]));
 
+const PROBE_CONTEXT: Context<'static> = Context { id: SealingKeyId([0; 16]), aad: PROBE };
+
 /// The operator's two keys.
 pub struct OperatorKeys {
     public: PublicKeys,
     /// The hash for newly sealed data.
     pub hash: OaepHash,
     pub warnings: Vec<String>,
+    decryption_failed: AtomicBool,
 }
 
 impl OperatorKeys {
@@ -41,24 +45,43 @@ impl OperatorKeys {
     }
 
     pub fn open(&self, worker: &WorkerSession, context: Context<'_>, sealed: &[u8]) -> Result<SecretBytes, Fault> {
-        self.public.open(context, sealed, |hash, encrypted| {
+        let opened = self.public.open(context, sealed, |hash, encrypted| {
             match worker.with_key(RSA_KEY, |session, key| Ok(session.decrypt(&hash.mechanism(), key, encrypted)?)) {
                 // The signature has shown that the data is intact.
                 Err(e) if e.error == HsmError::Integrity => Err(Fault::bad_result("C_Decrypt", "intact data")),
                 outcome => outcome.map(SecretBytes::new),
             }
-        })
+        });
+        match &opened {
+            Ok(_) => self.decryption_failed.store(false, Ordering::Relaxed),
+            Err(fault) if fault.error == HsmError::Integrity => {}
+            Err(_) => {
+                self.decryption_failed.store(true, Ordering::Relaxed);
+                if lookup::operator_keys(worker).is_ok_and(|now| now.public.fingerprint != self.public.fingerprint) {
+                    return Err(HsmError::KeyNotFound { detail: "`sealing_key` that it had at startup".into() }.into());
+                }
+            }
+        }
+        opened
+    }
+
+    /// Health check of the RSA key. It costs the device nothing unless the last decryption has failed.
+    pub fn probe(&self, worker: &WorkerSession) -> Result<(), Fault> {
+        if self.decryption_failed.load(Ordering::Relaxed) {
+            self.seal(worker, PROBE_CONTEXT, PROBE)?;
+        }
+        Ok(())
     }
 }
 
 /// Finds the keys and seals test data, which chooses the hash and proves that the halves match. Returns the identity.
 pub fn self_test(worker: &WorkerSession) -> Result<VerifyingKey, Fault> {
     let mut keys = lookup::operator_keys(worker)?;
-    let context = Context { id: SealingKeyId([0; 16]), aad: PROBE };
-    match keys.seal(worker, context, PROBE) {
+    let sign = || worker.sign(&keys.public.identity, PROBE).map(drop);
+    match confirm_refusal(|| keys.seal(worker, PROBE_CONTEXT, PROBE), sign) {
         Err(refusal) if refusal.class == FaultClass::Refused => {
             keys.hash = OaepHash::Sha1;
-            keys.seal(worker, context, PROBE)?
+            keys.seal(worker, PROBE_CONTEXT, PROBE)?
         }
         outcome => outcome?,
     };

@@ -249,9 +249,12 @@ impl WorkerSession {
         unwrapping_key: ObjectHandle,
         wrapped: &[u8],
     ) -> Result<ObjectHandle, Fault> {
+        Ok(self.session()?.unwrap_key(mechanism, unwrapping_key, wrapped, &self.unwrap_template(key))?)
+    }
+
+    pub(super) fn unwrap_template(&self, key: Key) -> Vec<Attribute> {
         let length = self.value_len_attribute().filter(|_| !matches!(key, Key::Signing(..)));
-        let template = self.templates().adapt(length.into_iter().chain(key.attributes()));
-        Ok(self.session()?.unwrap_key(mechanism, unwrapping_key, wrapped, &template)?)
+        self.templates().adapt(length.into_iter().chain(key.attributes()))
     }
 
     /// AES-KW (RFC 3394), by this HSM's number for it.
@@ -268,7 +271,7 @@ impl WorkerSession {
     }
 
     pub(super) fn value_len_attribute(&self) -> Option<Attribute> {
-        let mode = self.shared.capabilities.get().map_or(UnwrapValueLen::Forbidden, |c| c.probed.unwrap_value_len);
+        let mode = self.shared.capabilities.get().map_or(UnwrapValueLen::Forbidden, |c| c.probed.secret_value_len);
         mode.attribute(SECRET_KEY_BYTES)
     }
 }

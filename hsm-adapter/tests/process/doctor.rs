@@ -18,6 +18,7 @@ fn params(fixture: &Fixture) -> DoctorParams {
         pin_file: fixture.token.pin_file.clone(),
         write_token_objects: true,
         dry_run: false,
+        profile: None,
         patience_s: 60,
         level: Level::Full,
     }

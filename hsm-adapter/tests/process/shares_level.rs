@@ -17,9 +17,13 @@ fn level(identity_key: &str, sealing_key: &str) -> Level {
 }
 
 fn create_key(fixture: &Fixture, kind: &str, label: &str, options: &[&str]) {
+    run_tool(fixture, &["--keypairgen", "--key-type", kind, "--label", label], options);
+}
+
+fn run_tool(fixture: &Fixture, action: &[&str], options: &[&str]) {
     let mut command = Command::new("pkcs11-tool");
     command.env(fixture.token.env.0, &fixture.token.env.1).arg("--module").arg(&fixture.token.module);
-    command.args(["--login", "--pin", PIN, "--keypairgen", "--key-type", kind, "--label", label]).args(options);
+    command.args(["--login", "--pin", PIN]).args(action).args(options);
     let output = command.output().expect("pkcs11-tool is missing: run `apt-get install opensc`");
     assert!(output.status.success(), "{output:?}");
 }
@@ -83,7 +87,10 @@ fn unfit_keys_a_standby_and_the_other_level_are_refused() {
     create_key(&fixture, "EC:prime256v1", "twice", &[]);
     for (level, expected) in [
         (level("absent", SEALING_KEY_DEFAULT), "create a P-256 key labelled `absent`"),
-        (level(IDENTITY_KEY_DEFAULT, "absent"), "create an RSA key labelled `absent`"),
+        (
+            level(IDENTITY_KEY_DEFAULT, "absent"),
+            "check the label; only for a new node, create an RSA key labelled `absent`",
+        ),
         (level(SEALING_KEY_DEFAULT, IDENTITY_KEY_DEFAULT), "no public key on P-256"),
         (level(IDENTITY_KEY_DEFAULT, "short"), "2,048"),
         (level("loose", SEALING_KEY_DEFAULT), "not extractable"),
@@ -129,4 +136,35 @@ fn a_faulty_decryption_is_never_blamed_on_the_data() {
         let outcome = wait(hsm.seal(ID, Vec::new(), SecretBytes::new(vec![1])));
         assert!(matches!(outcome, Err(HsmError::Device { .. })), "{rule}: {outcome:?}");
     }
+}
+
+#[test]
+fn a_deleted_or_replaced_rsa_key_is_not_found() {
+    for is_replaced in [false, true] {
+        let fixture = small_device();
+        let hsm = fixture.connect();
+        let sealed = wait(hsm.seal(ID, Vec::new(), SecretBytes::new(vec![1]))).unwrap();
+        for class in ["privkey", "pubkey"] {
+            run_tool(&fixture, &["--delete-object"], &["--type", class, "--label", SEALING_KEY_DEFAULT]);
+        }
+        if is_replaced {
+            create_key(&fixture, "rsa:2048", SEALING_KEY_DEFAULT, &[]);
+        }
+
+        let error = wait(hsm.unseal(ID, Vec::new(), sealed)).err();
+        assert!(matches!(error, Some(HsmError::KeyNotFound { .. })), "{is_replaced}: {error:?}");
+        assert!(wait(hsm.status()).fault.is_some());
+    }
+}
+
+#[test]
+fn an_unusable_rsa_key_is_a_fault_until_it_decrypts_again() {
+    let fixture = small_device();
+    let hsm = fixture.connect();
+    fixture.set_faults("C_DecryptInit rv=0x68");
+    assert!(wait(hsm.seal(ID, Vec::new(), SecretBytes::new(vec![1]))).is_err());
+    assert!(wait(hsm.status()).fault.is_some());
+
+    fixture.set_faults("");
+    wait_until("recovery", || wait(hsm.status()).fault.is_none());
 }

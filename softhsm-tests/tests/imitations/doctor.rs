@@ -33,6 +33,7 @@ pub fn examine(device: &mut Imitation, objects: Objects) -> Report {
         level: Level::Full,
         write_token_objects: objects == Objects::Token,
         dry_run: false,
+        profile: None,
         patience_s: 120,
     };
     let before = device.objects();

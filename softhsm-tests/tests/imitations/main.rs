@@ -7,6 +7,7 @@ mod doctor;
 mod habits;
 mod imitation;
 mod jobs;
+mod keys;
 mod profiles;
 mod random;
 mod restore;

@@ -151,7 +151,9 @@ pub fn files() -> Vec<Vec<u8>> {
         pin_file: "/pin".into(),
         write_token_objects: true,
         dry_run: false,
+        profile: None,
         patience_s: 10,
+        level: tally_hsm_adapter::Level::Full,
     };
     let finding = Finding {
         check: "login".into(),
@@ -160,7 +162,14 @@ pub fn files() -> Vec<Vec<u8>> {
         what: "no".into(),
         todo: Some("go".into()),
     };
-    let report = Report { findings: vec![finding], capability: None, serial: None, usable: Some(false) };
+    let report = Report {
+        findings: vec![finding],
+        capability: None,
+        serial: None,
+        usable: Some(false),
+        jobs: Vec::new(),
+        needs_modifiable_keys: false,
+    };
     let params = serde_json::to_string(&params).unwrap();
     let report = serde_json::to_string(&report).unwrap();
     let all = [

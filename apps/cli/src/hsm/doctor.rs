@@ -55,6 +55,9 @@ pub struct Doctor {
     /// With `--level shares`: the label of the sealing key, if it is not the default.
     #[arg(long, value_name = "LABEL")]
     sealing_key: Option<String>,
+    /// An HSM profile to start from in place of the built-in one, such as one with a vendor's mechanisms.
+    #[arg(long, value_name = "FILE")]
+    hsm_profile: Option<PathBuf>,
     /// Also test persistent keys: store them in the HSM under a separate label, and then remove them.
     ///
     /// A node cannot start on this HSM while they are there.
@@ -144,10 +147,11 @@ pub async fn require_usable(
     module: PathBuf,
     token: String,
     pin_file: PathBuf,
+    hsm_profile: Option<PathBuf>,
     shares: Option<SharesKeys>,
     env: &[(String, String)],
 ) -> anyhow::Result<UsableHsm> {
-    let doctor = Doctor { module, token, pin_file, timeout: TIMEOUT_SECONDS, ..Doctor::default() };
+    let doctor = Doctor { module, token, pin_file, hsm_profile, timeout: TIMEOUT_SECONDS, ..Doctor::default() };
     let (report, _) = doctor.examine(shares, env).await?;
     let verdict = verdict(&report);
     if report.usable != Some(true) {
@@ -171,6 +175,10 @@ impl Doctor {
         });
         if let (Some(keys), Some(params)) = (shares, params.as_object_mut()) {
             params.insert("level".into(), json!({ "shares": keys }));
+        }
+        if let (Some(path), Some(params)) = (&self.hsm_profile, params.as_object_mut()) {
+            let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
+            params.insert("profile".into(), text.into());
         }
         let progress = Progress::start("testing the HSM", None);
         let output =

@@ -111,7 +111,7 @@ pub struct Init {
     /// At the level `shares`, the label of the RSA key pair. Defaults to tally-sealing-1.
     #[arg(long, value_name = "LABEL")]
     sealing_key: Option<String>,
-    /// Allow keys whose attributes anybody with the PIN can change, as AWS CloudHSM requires.
+    /// Allow keys whose attributes anybody with the PIN can change, as AWS CloudHSM may require.
     #[arg(long)]
     modifiable_keys: bool,
     /// An environment variable for the PKCS#11 library, such as SOFTHSM2_CONF=FILE. May be repeated.
@@ -147,8 +147,16 @@ impl Init {
             None => {
                 let module = self.module.clone();
                 let pin_file = self.pin_file.clone();
-                let hsm = doctor::require_usable(module, self.token.clone(), pin_file, self.shares_keys()?, &self.env)
-                    .await?;
+                let profile = self.token_profile.clone();
+                let hsm = doctor::require_usable(
+                    module,
+                    self.token.clone(),
+                    pin_file,
+                    profile,
+                    self.shares_keys()?,
+                    &self.env,
+                )
+                .await?;
                 ensure!(
                     self.modifiable_keys || !hsm.needs_modifiable_keys,
                     "this HSM needs --modifiable-keys: {MODIFIABLE_KEYS_COST}"

@@ -22,7 +22,7 @@ use std::path::Path;
 use std::sync::Arc;
 use tally_backup_dir::BackupDir;
 use tally_backup_format::{Grant, KEY_FILE_MAX_BYTES, KeyBits, Label, PrivateKey};
-use tally_domain::{Digest, KeyName};
+use tally_domain::{Digest, HsmLevel, KeyName};
 use tally_ports::hsm::{Hsm, HsmError, SealingKeyId};
 
 /// The file in the data directory that holds the restore request's private key, encrypted by the HSM.
@@ -139,6 +139,9 @@ pub async fn restore(
     if report.failed.is_empty() {
         BackupDir::at(&node.config.data_dir).destroy(REQUEST_FILE)?;
         node.hsm.destroy_sealing_key(SEALING_KEY).await?;
+        if node.config.hsm.level == HsmLevel::Shares {
+            report.succeeded.push("delete every copy of the grant: this HSM cannot erase the key that opens it".into());
+        }
     }
     Ok(report)
 }

@@ -56,7 +56,7 @@ impl Context<'_> {
 pub struct PublicKeys {
     pub identity: VerifyingKey,
     rsa: OaepPublicEncryptingKey,
-    fingerprint: [u8; 32],
+    pub fingerprint: [u8; 32],
 }
 
 impl PublicKeys {

@@ -9,8 +9,10 @@ use crate::keys::{IDENTITY_ID, Key};
 use crate::worker_session::WorkerSession;
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
 use cryptoki::session::Session;
+use std::sync::atomic::AtomicBool;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::{HsmScheme, PublicKey};
+use tally_ports::hsm::HsmError;
 
 const PRIVATE_KEYS: Attribute = Attribute::Class(ObjectClass::PRIVATE_KEY);
 
@@ -18,10 +20,17 @@ const PRIVATE_KEYS: Attribute = Attribute::Class(ObjectClass::PRIVATE_KEY);
 pub fn private_key(worker: &WorkerSession, key: Key) -> Result<ObjectHandle, Fault> {
     let label = label(worker, key)?;
     let session = worker.session()?;
+    let login_mark = worker.token().login_mark();
     let handle = match session.find_objects(&[PRIVATE_KEYS, Attribute::Label(label.into())])?.as_slice() {
         [handle] => *handle,
         // The key was there at the start, and a session that has lost its login finds nothing.
         [] if worker.shared.operator_keys.get().is_some() => {
+            if key != Key::Identity {
+                private_key(worker, Key::Identity)?;
+                if worker.token().has_same_login(login_mark) {
+                    return Err(HsmError::KeyNotFound { detail: format!("sealing key `{label}`") }.into());
+                }
+            }
             return Err(Fault::session_lost("C_FindObjects", &format!("no key labelled `{label}`")));
         }
         [] => return Err(unfit(key, label, "is missing")),
@@ -65,7 +74,12 @@ pub fn operator_keys(worker: &WorkerSession) -> Result<OperatorKeys, Fault> {
     if let [Attribute::Modulus(modulus), Attribute::PublicExponent(exponent)] = numbers.as_slice()
         && let Some(public) = PublicKeys::new(VerifyingKey::P256(point), modulus, exponent)
     {
-        return Ok(OperatorKeys { public, hash: OaepHash::Sha256, warnings });
+        return Ok(OperatorKeys {
+            public,
+            hash: OaepHash::Sha256,
+            warnings,
+            decryption_failed: AtomicBool::new(false),
+        });
     }
     Err(unfit(RSA_KEY, label(worker, RSA_KEY)?, "has no public RSA key of 2,048 to 8,192 bits"))
 }
@@ -111,5 +125,5 @@ fn has(session: &Session, object: ObjectHandle, attribute: &Attribute) -> Result
 fn unfit(key: Key, label: &str, problem: &str) -> Fault {
     let kind = if key == Key::Identity { "a P-256" } else { "an RSA" };
     let remedy = format!("create {kind} key labelled `{label}` with the vendor's tool");
-    config_error(format!("the HSM's key `{label}` {problem}: {remedy}")).into()
+    config_error(format!("the HSM's key `{label}` {problem}: check the label; only for a new node, {remedy}")).into()
 }

@@ -18,7 +18,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use tally_domain::key::{KeyRecord, KeyState};
 use tally_domain::time::CLOCK_TOLERANCE_MS;
-use tally_domain::{Digest, KeyName, NodeName, Reason, Refusal, UnixMillis};
+use tally_domain::{Digest, HsmLevel, KeyName, NodeName, Reason, Refusal, UnixMillis};
 use tally_ports::hsm::{HsmError, SealingKeyId};
 use tally_proto::v1;
 
@@ -158,6 +158,9 @@ pub async fn erase_replaced(ctx: &KeyContext, replaced: &KeyRecord, current: &Ke
         return;
     }
     let name = &replaced.name;
+    if replaced.imported && ctx.config.hsm.level == HsmLevel::Shares {
+        tracing::warn!(key = %name, "an import was abandoned, and this node {}", HsmLevel::CANNOT_ERASE);
+    }
     match ctx.hsm.destroy_sealing_key(SealingKeyId::derive(name, replaced.epoch, &replaced.request_id)).await {
         Ok(()) | Err(HsmError::KeyNotFound { .. }) => {}
         Err(error) => tracing::warn!(key = %name, %error, "cannot destroy the HSM key of an abandoned import's share"),

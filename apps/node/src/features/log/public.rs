@@ -13,7 +13,7 @@ use tally_audit::Checkpoint;
 use tally_audit::origin::{IdentityFingerprint, PublicOrigin, RestoreMark};
 use tally_audit::witness::{SignedNote, VerifierKey};
 use tally_domain::reason::ExactReason;
-use tally_domain::{NodeName, Reason, Refusal};
+use tally_domain::{HsmLevel, NodeName, Reason, Refusal};
 use tally_ports::store::{EvidenceWrite, Write, WriteBatch};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -75,8 +75,14 @@ pub async fn covering(ctx: &LogContext, size: u64) -> Result<SignedNote, Refusal
         tokio::time::sleep_until(at).await;
     }
     // Set first, so that failed and abandoned attempts count too.
-    *next_at = Some(Instant::now() + INTERVAL);
-    let note = sign(ctx).await?;
+    let started = Instant::now();
+    *next_at = Some(started + INTERVAL);
+    let signed = sign(ctx).await;
+    // A small device may need longer than the interval. Leave half of its time to other work.
+    if ctx.config.hsm.level == HsmLevel::Shares {
+        *next_at = Some(Instant::now() + started.elapsed().max(INTERVAL));
+    }
+    let note = signed?;
     *ctx.public.newest.lock() = Some(note.clone());
     Ok(note)
 }

@@ -10,11 +10,11 @@ use tally_hsm_adapter::Profile;
 pub const OMITTED: &str = "omitted";
 
 /// Returns the text of the file, or `None` if the HSM was not examined at all. Capabilities that were not observed come
-/// from the built-in profile of the HSM's model.
-pub fn render_file(observed: &BTreeMap<String, String>) -> Option<String> {
+/// from the `given` profile, or else the built-in one of the HSM's model.
+pub fn render_file(observed: &BTreeMap<String, String>, given: Option<&str>) -> Option<String> {
     let manufacturer = observed.get("manufacturer")?;
     let model = observed.get("model")?;
-    let built_in = Profile::for_model(manufacturer, model).ok()?;
+    let base = given.map_or_else(|| Profile::for_model(manufacturer, model), Profile::parse).ok()?;
     let mut text = String::from(
         "# Written by `tally hsm doctor`: the observed capabilities of an HSM. For [hsm] profile = \"FILE\".\n",
     );
@@ -25,28 +25,26 @@ pub fn render_file(observed: &BTreeMap<String, String>) -> Option<String> {
         let _written = writeln!(text, "{key} = {value}{note}");
     };
     write_setting("name", &quote(&format!("{manufacturer} {model}")), "");
-    write_setting("run", &built_in.run.to_string(), "whether the project's test suite covers this model");
+    write_setting("run", &base.run.to_string(), "whether the project's test suite covers this model");
     write_setting("manufacturer", &quote(manufacturer), "");
     write_setting("model", &quote(model), "");
-    let defaults = toml::Value::try_from(&built_in).ok()?;
+    let defaults = toml::Value::try_from(&base).ok()?;
     for key in ["gcm_iv", "ec_point", "unwrap_value_len"] {
         match observed.get(key) {
             Some(value) => write_setting(key, &quote(value), ""),
-            None => {
-                write_setting(key, &defaults.get(key)?.to_string(), "not observed: taken from the built-in profile")
-            }
+            None => write_setting(key, &defaults.get(key)?.to_string(), "not observed: taken from the base profile"),
         }
     }
     for (key, known) in [
-        ("kw_mechanism", built_in.kw_mechanism),
-        ("kwp_mechanism", built_in.kwp_mechanism),
-        ("hmac_key_gen_mechanism", built_in.hmac_key_gen_mechanism),
+        ("kw_mechanism", base.kw_mechanism),
+        ("kwp_mechanism", base.kwp_mechanism),
+        ("hmac_key_gen_mechanism", base.hmac_key_gen_mechanism),
     ] {
         match (observed.get(key).map(String::as_str), known) {
             (Some(OMITTED), _) | (None, None) => {}
             (Some(number), _) => write_setting(key, number, ""),
             (None, Some(number)) => {
-                write_setting(key, &format!("{number:#06x}"), "not observed: taken from the built-in profile")
+                write_setting(key, &format!("{number:#06x}"), "not observed: taken from the base profile")
             }
         }
     }
@@ -69,7 +67,7 @@ mod tests {
         for name in ["ACME", "", "A \"quoted\" name", "back\\slash", "new\nline", "# not a comment"] {
             let reported = [("manufacturer", name), ("model", name), ("gcm_iv", "token"), ("kwp_mechanism", "8459")];
             let observed = reported.into_iter().map(|(key, value)| (key.into(), value.into())).collect();
-            let profile = Profile::parse(&render_file(&observed).unwrap()).unwrap();
+            let profile = Profile::parse(&render_file(&observed, None).unwrap()).unwrap();
             assert!(!profile.run, "an examination is not the suite");
             assert_eq!(
                 (profile.gcm_iv, profile.kwp_mechanism),
@@ -77,14 +75,14 @@ mod tests {
                 "{name}"
             );
         }
-        assert_eq!(render_file(&BTreeMap::new()), None);
+        assert_eq!(render_file(&BTreeMap::new(), None), None);
     }
 
     #[test]
     fn unobserved_key_wrap_is_kept() {
         for (manufacturer, expected) in [("Marvell", Some(0x8000_216f)), ("ACME", Some(0x210b))] {
             let observed = [("manufacturer".into(), manufacturer.into()), ("model".into(), String::new())];
-            assert_eq!(Profile::parse(&render_file(&observed.into()).unwrap()).unwrap().kwp_mechanism, expected);
+            assert_eq!(Profile::parse(&render_file(&observed.into(), None).unwrap()).unwrap().kwp_mechanism, expected);
         }
     }
 }

@@ -32,7 +32,7 @@ const CONNECTING: &str = "connecting";
 /// The input of the child process that calls the module.
 #[derive(Serialize, Deserialize)]
 pub struct Task {
-    order: DoctorParams,
+    pub order: DoctorParams,
     /// The label of every object that the checks create.
     pub label: String,
     /// Index of the first check to run.
@@ -64,7 +64,7 @@ impl Task {
     pub fn config(&self) -> Result<Config, HsmError> {
         let params = &self.order;
         let (capability, modifiable_keys) = match &self.stage {
-            Stage::Checks => (None, false),
+            Stage::Checks => (params.profile.as_deref(), false),
             Stage::Jobs { capability, modifiable_keys } => (capability.as_deref(), *modifiable_keys),
         };
         Ok(Config {
@@ -221,7 +221,8 @@ pub fn examine(params: &DoctorParams, program: &Path) -> std::io::Result<Report>
     let mut findings = Vec::new();
     let mut observed = BTreeMap::new();
     run_stage(&mut task, program, &mut findings, &mut observed)?;
-    let capability = capability::render_file(&observed).filter(|_| matches!(params.level, Level::Full));
+    let capability =
+        capability::render_file(&observed, params.profile.as_deref()).filter(|_| matches!(params.level, Level::Full));
     let needs_modifiable_keys = observed.contains_key("modifiable keys");
 
     let is_usable = |findings: &[Finding]| findings.iter().all(|f| !f.needed || !f.verdict.is_failure());
@@ -233,7 +234,12 @@ pub fn examine(params: &DoctorParams, program: &Path) -> std::io::Result<Report>
         run_stage(&mut Task { stage, from: 0, ..task }, program, &mut findings, &mut observed)?;
     }
 
-    let jobs = jobs::take_verdicts(&mut findings, &params.level, &not_run);
+    let mut jobs = jobs::take_verdicts(&mut findings, &params.level, &not_run);
+    if let Some(scheme) = observed.get("tried scheme") {
+        for job in jobs.iter_mut().filter(|job| matches!(job.job.as_str(), "signing" | "backups" | "import")) {
+            job.what = format!("{} (tried one scheme: {scheme})", job.what);
+        }
+    }
     let usable = Some(is_usable(&findings));
     Ok(Report { capability, serial: observed.remove("serial"), usable, findings, jobs, needs_modifiable_keys })
 }

@@ -58,7 +58,9 @@ fn run(
     success: &str,
 ) -> Result<Vec<Finding>, Fault> {
     let config = Config { role, recoverable: true, ..target.task.config()? };
-    let outcome = target.call("an operation of this job", |_| target.task.enter_scope().try_job(config, job));
+    let on_scheme = |scheme: &str| target.record_capability("tried scheme", scheme);
+    let outcome =
+        target.call("an operation of this job", |_| target.task.enter_scope().try_job(config, job, on_scheme));
     stored::remove_leftovers(target)?;
     outcome.map(|()| vec![new_finding(Verdict::Ok, success)])
 }

@@ -89,8 +89,9 @@ impl<'a> HsmUnderTest<'a> {
         self.call("C_GenerateKeyPair", signing_keys::probe_templates).ok().flatten().unwrap_or_default()
     }
 
-    pub fn built_in_profile(&self) -> Result<Profile, Fault> {
-        Ok(Profile::for_model(self.info.manufacturer_id(), self.info.model())?)
+    pub fn base_profile(&self) -> Result<Profile, Fault> {
+        let built_in = || Profile::for_model(self.info.manufacturer_id(), self.info.model());
+        Ok(self.task.order.profile.as_deref().map_or_else(built_in, Profile::parse)?)
     }
 
     /// Reports an observed capability to the parent process, which writes the capability file.

@@ -28,13 +28,13 @@ const MECHANISMS: [(MechanismType, &str); 13] = [
 pub fn info(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     let info = &target.info;
     let library = target.call("C_GetInfo", |_| target.context.get_library_info())?;
-    let profile = target.built_in_profile()?;
+    let profile = target.base_profile()?;
     target.record_capability("manufacturer", info.manufacturer_id());
     target.record_capability("model", info.model());
     target.record_capability("serial", info.serial_number());
     target.record_capability("known as", &profile.name);
     let detail = format!(
-        "{} {}, serial {}, hardware {}, firmware {}; {} {}, PKCS#11 {}; built-in profile {}",
+        "{} {}, serial {}, hardware {}, firmware {}; {} {}, PKCS#11 {}; {} profile {}",
         info.manufacturer_id(),
         info.model(),
         info.serial_number(),
@@ -43,6 +43,7 @@ pub fn info(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
         library.library_description(),
         library.library_version(),
         library.cryptoki_version(),
+        if target.task.order.profile.is_some() { "given" } else { "built-in" },
         profile.name,
     );
     // tpm2-pkcs11 pads its names with zeros.

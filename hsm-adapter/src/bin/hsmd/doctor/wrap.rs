@@ -37,7 +37,7 @@ const KEY_WRAP_PAD: u64 = 0x210a;
 
 /// Finds the number of RFC 3394: the standard one, or else the maker's.
 fn find_kw(target: &HsmUnderTest<'_>) -> Result<(u64, UnwrapValueLen), Fault> {
-    let known = target.built_in_profile()?.kw_mechanism;
+    let known = target.base_profile()?.kw_mechanism;
     target.call("C_WrapKey or C_UnwrapKey", |s| probe::key_wrap(s, known))
 }
 
@@ -121,7 +121,7 @@ pub fn kwp(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
         Err(fault) => return Ok(vec![untested(fault.error)]),
     };
     let standard = [KWP_MECHANISM, KEY_WRAP_PAD];
-    let known = target.built_in_profile()?.kwp_mechanism;
+    let known = target.base_profile()?.kwp_mechanism;
     let mut findings = Vec::new();
     let mut recorded = false;
     for number in standard.into_iter().chain(known.filter(|number| !standard.contains(number))) {
