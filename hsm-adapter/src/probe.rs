@@ -2,7 +2,7 @@
 //!
 //! A profile is a TOML file that describes the capabilities and quirks of an HSM model.
 
-use crate::fault::{Fault, confirm_refusal, unless_refused};
+use crate::fault::{Fault, FaultClass, confirm_refusal, unless_refused};
 use crate::gcm;
 use crate::keys::identity;
 use crate::keys::trial::{session_key, test_generation, test_wrapping};
@@ -65,7 +65,13 @@ pub fn key_wrap(session: &Session, vendors: Option<u64>) -> Result<(u64, UnwrapV
 
 /// Determines whether an unwrap template may or must contain `CKA_VALUE_LEN`, by unwrapping a test key both ways.
 pub fn unwrap_value_len(session: &Session, number: u64) -> Result<UnwrapValueLen, Fault> {
-    let probe = || selftest::require_accepted(selftest::KEY_WRAP, test_wrapping(session, number));
-    let probed = unless_refused(confirm_refusal(probe, || test_generation(session)))?;
-    Ok(probed.unwrap_or(UnwrapValueLen::Unavailable))
+    let probe = || match test_wrapping(session, number) {
+        // An HSM that rejects its own output is faulty, which must not pass for a missing mechanism.
+        Err(fault) if matches!(fault.class, FaultClass::Input | FaultClass::DataOrDevice) => Ok(Err(fault)),
+        outcome => outcome.map(Ok),
+    };
+    match unless_refused(confirm_refusal(probe, || test_generation(session)))? {
+        Some(probed) => selftest::require_accepted(selftest::KEY_WRAP, probed),
+        None => Ok(UnwrapValueLen::Unavailable),
+    }
 }

@@ -15,7 +15,7 @@ pub enum Hsm {
     ///
     /// Exits with code 0 if all nodes respond and every HSM works, and with code 5 otherwise.
     Status,
-    Doctor(doctor::Doctor),
+    Doctor(Box<doctor::Doctor>),
     Replicate(replicate::Replicate),
 }
 

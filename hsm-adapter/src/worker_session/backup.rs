@@ -179,7 +179,7 @@ impl WorkerSession {
         if let Err(Fault { class, error: HsmError::Device { .. } }) = &mut stored
             && *class == FaultClass::Refused
         {
-            let mut template = self.unwrap_template(key);
+            let mut template = self.stored_key_template(key);
             template.retain(|attribute| !matches!(attribute, Attribute::Token(_)));
             template.push(Attribute::Token(false));
             match self.session()?.unwrap_key(mechanism, carrier, wrapped, &template).map_err(Fault::from) {

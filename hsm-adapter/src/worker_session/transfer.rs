@@ -249,10 +249,10 @@ impl WorkerSession {
         unwrapping_key: ObjectHandle,
         wrapped: &[u8],
     ) -> Result<ObjectHandle, Fault> {
-        Ok(self.session()?.unwrap_key(mechanism, unwrapping_key, wrapped, &self.unwrap_template(key))?)
+        Ok(self.session()?.unwrap_key(mechanism, unwrapping_key, wrapped, &self.stored_key_template(key))?)
     }
 
-    pub(super) fn unwrap_template(&self, key: Key) -> Vec<Attribute> {
+    pub(super) fn stored_key_template(&self, key: Key) -> Vec<Attribute> {
         let length = self.value_len_attribute().filter(|_| !matches!(key, Key::Signing(..)));
         self.templates().adapt(length.into_iter().chain(key.attributes()))
     }

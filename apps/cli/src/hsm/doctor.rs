@@ -12,7 +12,7 @@ use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::{Output, Stdio};
 use tally_cli_support::output::{CommandOutput, Progress, UsageError, field};
-use tally_cli_support::programs;
+use tally_cli_support::{input, programs};
 use tally_client::Exit;
 use tally_domain::HsmLevel;
 use tokio::io::AsyncWriteExt as _;
@@ -153,7 +153,7 @@ pub async fn require_usable(
 ) -> anyhow::Result<UsableHsm> {
     let doctor = Doctor { module, token, pin_file, hsm_profile, timeout: TIMEOUT_SECONDS, ..Doctor::default() };
     let (report, _) = doctor.examine(shares, env).await?;
-    let verdict = verdict(&report);
+    let verdict = verdict(&report).replace('\n', "; ");
     if report.usable != Some(true) {
         let failures: Vec<_> =
             report.findings.iter().filter(|finding| !is_passing(&finding.verdict)).map(line).collect();
@@ -177,8 +177,7 @@ impl Doctor {
             params.insert("level".into(), json!({ "shares": keys }));
         }
         if let (Some(path), Some(params)) = (&self.hsm_profile, params.as_object_mut()) {
-            let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
-            params.insert("profile".into(), text.into());
+            params.insert("profile".into(), input::text(path)?.into());
         }
         let progress = Progress::start("testing the HSM", None);
         let output =
@@ -223,6 +222,7 @@ impl Doctor {
         for JobVerdict { job, verdict, what } in &report.jobs {
             lines.push(field(&format!("job {job}"), format!("{}: {what}", verdict.replace('-', " "))));
         }
+        lines.extend(self.report.iter().map(|path| format!("the report to send is {}", path.display())));
         match (&report.capability, &self.out) {
             (Some(_), Some(out)) => lines.push(format!("the capability file is {}", out.display())),
             (Some(capability), None) => lines.push(format!("\n{}\n", capability.trim_end())),
@@ -252,14 +252,18 @@ fn verdict(report: &Report) -> String {
 
     let mut lines: Vec<String> = vec![summary];
     let failed_jobs: Vec<_> = report.jobs.iter().filter(|j| !is_passing(&j.verdict)).map(|j| j.job.as_str()).collect();
-    if !failed_jobs.is_empty() {
+    // Only a full examination that has reached the HSM yields a capability file.
+    let is_full = report.capability.is_some();
+    if is_full && !failed_jobs.is_empty() {
         lines.push(format!("jobs that it cannot do: {}", failed_jobs.join(", ")));
+    }
+    if report.usable == Some(true) && report.jobs.iter().any(|job| job.verdict == "untested") {
+        lines.push("its jobs could not be tested: run `tally hsm doctor --write-token-objects`".into());
     }
     if report.needs_modifiable_keys {
         lines.push(format!("it needs `modifiable_keys = true` under [hsm], with which {MODIFIABLE_KEYS_COST}"));
     }
-    // Only a full examination that has reached the HSM yields a capability file.
-    if report.usable == Some(false) && report.capability.is_some() {
+    if is_full && report.usable == Some(false) {
         lines.push(SHARES_ADVICE.into());
     }
     lines.join("\n")

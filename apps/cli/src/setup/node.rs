@@ -90,7 +90,7 @@ pub struct Init {
     /// The label of the PKCS#11 token.
     #[arg(long = "hsm-label", alias = "token", value_name = "LABEL")]
     token: String,
-    /// The serial number of the PKCS#11 token, as shown in the first line of `tally hsm doctor`.
+    /// The serial number of the PKCS#11 token, as shown by `tally hsm doctor`.
     ///
     /// Without this option, the command runs the tests of `tally hsm doctor` on the only token with the given label,
     /// and takes the serial number and the capability file from them.

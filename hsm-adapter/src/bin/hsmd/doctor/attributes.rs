@@ -6,7 +6,7 @@ use super::target::HsmUnderTest;
 use super::{Finding, Verdict, new_finding};
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectHandle};
-use tally_hsm_adapter::internals::{Fault, Key, Templates, signing_keys};
+use tally_hsm_adapter::internals::{Fault, FaultClass, Key, Templates, signing_keys};
 use tally_ports::hsm::SealingKeyId;
 
 /// The template of a node's sealing keys. The key is persistent if `persistent` is set, and a session object otherwise.
@@ -41,6 +41,7 @@ pub fn templates(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
         None => new_finding(Verdict::Refused, "the HSM cannot generate a P-256 or Ed25519 key pair with any template")
             .with_advice("a node needs one: look for a setting or policy of the HSM that forbids it"),
         Some(Templates::STANDARD) => {
+            target.record_capability("templates", super::capability::OMITTED);
             new_finding(Verdict::Ok, "the HSM accepts every attribute that a profile can omit")
         }
         Some(probed) => {
@@ -104,9 +105,9 @@ pub fn extractable(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
         (Attribute::Extractable(true), "a non-extractable key can be made extractable"),
         (Attribute::Sensitive(false), "a sensitive key can be made non-sensitive"),
     ] {
-        let changed = target
-            .call_raw("C_SetAttributeValue", |s| s.update_attributes(key, std::slice::from_ref(&weaker_attribute)));
-        let copied = target.call_raw("C_CopyObject", |s| s.copy_object(key, std::slice::from_ref(&weaker_attribute)));
+        let change = std::slice::from_ref(&weaker_attribute);
+        let changed = answer(target.call_raw("C_SetAttributeValue", |s| s.update_attributes(key, change)))?;
+        let copied = answer(target.call_raw("C_CopyObject", |s| s.copy_object(key, change)))?;
         if let Ok(copy) = copied {
             target.track(Ok(copy))?;
         }
@@ -128,6 +129,14 @@ pub fn extractable(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     Ok(findings)
 }
 
+/// Fails if the HSM did not answer, because an outage does not show that it forbids a change.
+fn answer<T>(outcome: Result<T, cryptoki::error::Error>) -> Result<Result<T, Fault>, Fault> {
+    match outcome.map_err(Fault::from) {
+        Err(fault) if matches!(fault.class, FaultClass::Device | FaultClass::Session) => Err(fault),
+        answer => Ok(answer),
+    }
+}
+
 pub fn modifiable(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     if target.templates().modifiable_keys {
         target.record_capability("modifiable keys", true);
@@ -137,7 +146,7 @@ pub fn modifiable(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     }
     let key = standard_key(target, &[Attribute::Modifiable(false), Attribute::Decrypt(false)])?;
     let change = [Attribute::Decrypt(true)];
-    let changed = target.call_raw("C_SetAttributeValue", |s| s.update_attributes(key, &change));
+    let changed = answer(target.call_raw("C_SetAttributeValue", |s| s.update_attributes(key, &change)))?;
     Ok(vec![if changed.is_ok() && mismatched_attributes(target, key, &change)?.is_empty() {
         not_enforced("a usage can be added to a non-modifiable key")
     } else {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use tally_hsm_adapter::Profile;
 
-/// The observation that a mechanism's setting must be left out, whatever the built-in profile says.
+/// The observation that a setting must be left out, whatever the built-in profile says.
 pub const OMITTED: &str = "omitted";
 
 /// Returns the text of the file, or `None` if the HSM was not examined at all. Capabilities that were not observed come
@@ -52,8 +52,10 @@ pub fn render_file(observed: &BTreeMap<String, String>, given: Option<&str>) -> 
         Some(value) => write_setting("restart", value, ""),
         None => write_setting("restart", "false", "not observed"),
     }
-    if let Some(table) = observed.get("templates") {
-        write_setting("templates", table, "");
+    match observed.get("templates").map(String::as_str) {
+        Some(OMITTED) => {}
+        Some(table) => write_setting("templates", table, ""),
+        None => write_setting("templates", &defaults.get("templates")?.to_string(), "not observed"),
     }
     Some(text)
 }

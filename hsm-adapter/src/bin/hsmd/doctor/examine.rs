@@ -230,7 +230,9 @@ pub fn examine(params: &DoctorParams, program: &Path) -> std::io::Result<Report>
     if observed.contains_key("isolated sessions") && !params.write_token_objects {
         not_run = untested("sessions do not see each other's keys; pass --write-token-objects");
     } else if is_usable(&findings) {
-        let stage = Stage::Jobs { capability: capability.clone(), modifiable_keys: needs_modifiable_keys };
+        // A node would use a given profile as it is.
+        let capability = params.profile.clone().or_else(|| capability.clone());
+        let stage = Stage::Jobs { capability, modifiable_keys: needs_modifiable_keys };
         run_stage(&mut Task { stage, from: 0, ..task }, program, &mut findings, &mut observed)?;
     }
 
