@@ -350,8 +350,9 @@ pub fn check_attributes(session: &Session, key: Key, handle: ObjectHandle, rules
     let may_have_backup = matches!(key, Key::Kek(_) | Key::Vault(_) | Key::Signing(..));
     let may_be_unwrapped = (may_be_shared && rules.role != Role::Only) || (may_have_backup && rules.recoverable);
     let origin: &[Attribute] = if may_be_unwrapped { &[] } else { &generated_locally };
+    let templates = Templates { vendor_kw: rules.templates.names_vendor_kw, ..rules.templates };
     let expected =
-        |identity| [rules.templates.adapt(key.attributes_with_identity_scheme(identity)).as_slice(), origin].concat();
+        |identity| [templates.adapt(key.attributes_with_identity_scheme(identity)).as_slice(), origin].concat();
     let types: Vec<_> = expected(ExactHsmScheme::Ed25519).iter().map(Attribute::attribute_type).collect();
     let actual = session.get_attributes(handle, &types)?;
     // Identity keys of both schemes have the same attribute types, with different values.

@@ -35,9 +35,10 @@ pub fn capabilities(worker: &WorkerSession) -> Result<Capabilities, Fault> {
         unwrap_value_len,
         kw_mechanism,
         secret_value_len: match (unwrap_value_len, profile.kwp_mechanism) {
-            (UnwrapValueLen::Unavailable, Some(kwp)) => test_wrapping(session, kwp).unwrap_or(unwrap_value_len),
+            (UnwrapValueLen::Unavailable, Some(kwp)) => self::unwrap_value_len(session, kwp)?,
             _ => unwrap_value_len,
         },
+        unused_kw: built_in.kw_mechanism.filter(|_| unwrap_value_len == UnwrapValueLen::Unavailable).filter(wraps),
         unused_kwp: if profile.kwp_mechanism.is_none() { kwp_numbers.find(wraps) } else { None },
         sessions_max,
         schemes: schemes::probe(token, session, profile.templates)?,

@@ -112,9 +112,13 @@ impl Profile {
     }
 
     /// The templates, with the changes that the vendor's mechanisms need.
-    pub fn key_templates(&self) -> Templates {
-        let vendor_kw = self.kw_mechanism.is_some_and(|number| number != CKM_AES_KEY_WRAP);
-        Templates { vendor_kw, hmac_key_gen_mechanism: self.hmac_key_gen_mechanism, ..self.templates }
+    pub fn key_templates(&self, kw_in_use: u64) -> Templates {
+        Templates {
+            vendor_kw: kw_in_use != CKM_AES_KEY_WRAP,
+            names_vendor_kw: self.kw_mechanism.is_some_and(|number| number != CKM_AES_KEY_WRAP),
+            hmac_key_gen_mechanism: self.hmac_key_gen_mechanism,
+            ..self.templates
+        }
     }
 
     /// The built-in profile for a manufacturer and model.
@@ -143,6 +147,8 @@ pub struct ProbedCapabilities {
     pub kw_mechanism: u64,
     /// As `unwrap_value_len`, but for the profile's RFC 5649 if the HSM has no RFC 3394.
     pub secret_value_len: UnwrapValueLen,
+    /// The maker's number for RFC 3394, if only that works and the profile does not name it.
+    pub unused_kw: Option<u64>,
     /// A number with which it seems to offer RFC 5649, although the profile names none.
     pub unused_kwp: Option<u64>,
     /// The maximum number of read-write sessions, if the HSM reports one.
@@ -183,6 +189,10 @@ impl Capabilities {
         let mut warnings = Vec::new();
         if self.profile.templates.modifiable_keys {
             warnings.push("`modifiable_keys` is set: whoever has the HSM's PIN can change what its keys may do".into());
+        }
+        if let Some(number) = self.probed.unused_kw {
+            warnings
+                .push(format!("strict token domains and a standby need `kw_mechanism = {number:#06x}` in the profile"));
         }
         if let Some(number) = self.probed.unused_kwp {
             warnings.push(format!(

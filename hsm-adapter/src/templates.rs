@@ -23,10 +23,13 @@ pub struct Templates {
     /// Omits `CKA_MODIFIABLE = false`. Only the operator's setting does this, never a profile (docs/adr/0063).
     #[serde(skip)]
     pub modifiable_keys: bool,
-    /// Whether the profile names a vendor's AES-KW. Wrapping keys then have no `CKA_ALLOWED_MECHANISMS`, because
+    /// Whether the node uses a vendor's AES-KW. Wrapping keys then have no `CKA_ALLOWED_MECHANISMS`, because
     /// `cryptoki` cannot read a list with such a number.
     #[serde(skip)]
     pub vendor_kw: bool,
+    /// Whether the profile names a vendor's AES-KW, so that stored keys may have been made for it.
+    #[serde(skip)]
+    pub names_vendor_kw: bool,
     /// The profile's setting of this name.
     #[serde(skip)]
     pub hmac_key_gen_mechanism: Option<u64>,
@@ -46,6 +49,7 @@ impl Templates {
         allowed_mechanisms: true,
         modifiable_keys: false,
         vendor_kw: false,
+        names_vendor_kw: false,
         hmac_key_gen_mechanism: None,
     };
 

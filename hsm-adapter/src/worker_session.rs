@@ -306,7 +306,7 @@ impl WorkerSession {
 
     /// The attribute templates that this HSM accepts.
     pub fn templates(&self) -> Templates {
-        self.shared.profile.key_templates()
+        self.shared.profile.key_templates(self.kw_number())
     }
 
     /// The settings that determine the attributes of this HSM's keys.

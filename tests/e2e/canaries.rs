@@ -45,6 +45,8 @@ async fn share(cluster: &Cluster, i: usize, name: &str, secrets: &mut Secrets) -
         deadline: Duration::from_secs(10),
         role: Role::Only,
         recoverable: false,
+        level: tally_hsm_adapter::Level::Full,
+        modifiable_keys: false,
         mode: tally_hsm_adapter::Mode::Development,
         profile: None,
         log_level: "error".into(),

@@ -296,6 +296,8 @@ pub fn hsm_config(hsm: &SoftHsmToken) -> RemoteConfig {
         deadline: Duration::from_secs(5),
         role: Role::Only,
         recoverable: false,
+        level: tally_hsm_adapter::Level::Full,
+        modifiable_keys: false,
         mode: Mode::Production,
         profile: None,
         log_level: "error".into(),

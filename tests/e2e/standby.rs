@@ -100,6 +100,8 @@ pub fn connect_to_standby(cluster: &Cluster) -> RemoteHsm {
         deadline: Duration::from_secs(10),
         role: Role::Standby,
         recoverable: false,
+        level: tally_hsm_adapter::Level::Full,
+        modifiable_keys: false,
         mode: tally_hsm_adapter::Mode::Development,
         profile: None,
         log_level: "error".into(),

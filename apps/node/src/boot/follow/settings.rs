@@ -19,6 +19,8 @@ pub fn report(replica: &Replica, config: &Config) {
         ("origin_domain", text(&config.origin_domain)),
         ("hsm.isolation", text([config.hsm.isolation])),
         ("hsm.standby", text([config.hsm.standby.is_some()])),
+        ("hsm.modifiable_keys", text([config.hsm.allows_modifiable_keys()])),
+        ("hsm.sealing_key", text(&config.hsm.sealing_key)),
         ("tpm", text([config.tpm.is_some()])),
         ("recovery.key", text(recovery.map(|it| key_id(&it.key)))),
         ("recovery.backup_dir", text(recovery.map(|it| &it.backup_dir))),
