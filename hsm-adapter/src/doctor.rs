@@ -43,8 +43,10 @@ pub struct Report {
     /// Whether a node can use the HSM. `None` after a dry run.
     pub usable: Option<bool>,
     /// One verdict for each job of a node.
+    #[serde(default)]
     pub jobs: Vec<JobVerdict>,
     /// Whether a node can use the HSM only with `modifiable_keys = true`.
+    #[serde(default)]
     pub needs_modifiable_keys: bool,
 }
 

@@ -20,6 +20,19 @@ pub fn test_generation(session: &Session) -> Result<(), Fault> {
 
 /// Fails unless the HSM can now wrap and unwrap a secret key with this mechanism.
 pub fn test_wrapping(session: &Session, number: u64) -> Result<UnwrapValueLen, Fault> {
+    match [false, true].map(|with_length| wrap_and_unwrap(session, number, with_length)) {
+        [Ok(()), Ok(())] => Ok(UnwrapValueLen::Allowed),
+        [Err(fault), _] | [_, Err(fault)] if !matches!(fault.class, FaultClass::Refused | FaultClass::Unknown) => {
+            Err(fault)
+        }
+        [Ok(()), Err(_)] => Ok(UnwrapValueLen::Forbidden),
+        [Err(_), Ok(())] => Ok(UnwrapValueLen::Required),
+        [Err(without), Err(with)] => Err(if without.class == FaultClass::Refused { with } else { without }),
+    }
+}
+
+/// Tries one template. A lasting session must not try the wrong one, after which SoftHSM keeps a broken object.
+pub fn wrap_and_unwrap(session: &Session, number: u64, with_length: bool) -> Result<(), Fault> {
     let wrapping_key = session_key(
         session,
         &[
@@ -31,12 +44,12 @@ pub fn test_wrapping(session: &Session, number: u64) -> Result<UnwrapValueLen, F
             Attribute::Extractable(false),
         ],
     )?;
-    let probed = round_trip(session, &by_number(number), wrapping_key);
+    let probed = round_trip(session, &by_number(number), wrapping_key, with_length);
     session.destroy_object(wrapping_key)?;
     probed
 }
 
-fn round_trip(session: &Session, mechanism: &Mechanism, key: ObjectHandle) -> Result<UnwrapValueLen, Fault> {
+fn round_trip(session: &Session, mechanism: &Mechanism, key: ObjectHandle, with_length: bool) -> Result<(), Fault> {
     let test_key = session_key(session, &[Attribute::Sensitive(true), Attribute::Extractable(true)])?;
     let wrapped = session.wrap_key(mechanism, key, test_key);
     session.destroy_object(test_key)?;
@@ -45,27 +58,12 @@ fn round_trip(session: &Session, mechanism: &Mechanism, key: ObjectHandle) -> Re
         return Err(config_error("the HSM pads wrapped keys in a way that recovery cannot read".into()).into());
     }
 
-    match [false, true].map(|with_length| try_unwrap(session, mechanism, key, &wrapped, with_length)) {
-        [Ok(()), Ok(())] => Ok(UnwrapValueLen::Allowed),
-        [Ok(()), Err(_)] => Ok(UnwrapValueLen::Forbidden),
-        [Err(_), Ok(())] => Ok(UnwrapValueLen::Required),
-        [Err(without), Err(with)] => Err(if without.class == FaultClass::Refused { with } else { without }),
-    }
-}
-
-fn try_unwrap(
-    session: &Session,
-    mechanism: &Mechanism,
-    key: ObjectHandle,
-    bytes: &[u8],
-    with_length: bool,
-) -> Result<(), Fault> {
     let mut template = base_attributes().to_vec();
     template.extend([Attribute::Sensitive(true), Attribute::Extractable(false)]);
     if with_length {
         template.push(Attribute::ValueLen(SECRET_KEY_BYTES.into()));
     }
-    match session.unwrap_key(mechanism, key, bytes, &template) {
+    match session.unwrap_key(mechanism, key, &wrapped, &template) {
         // This is how some modules report their policy, so it does not prove that the HSM has wrapped wrongly.
         Err(e @ Error::Pkcs11(RvError::FunctionFailed, _)) => Err(Fault { class: FaultClass::Unknown, ..e.into() }),
         unwrapped => Ok(session.destroy_object(unwrapped?)?),

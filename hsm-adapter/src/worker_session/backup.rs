@@ -150,7 +150,7 @@ impl WorkerSession {
         if self.shared.capabilities.get().is_some_and(|c| c.probed.secret_value_len == UnwrapValueLen::Unavailable) {
             return trial::test_generation(self.session()?);
         }
-        trial::test_wrapping(self.session()?, self.number_for_secrets()).map(drop)
+        trial::wrap_and_unwrap(self.session()?, self.number_for_secrets(), self.value_len_attribute().is_some())
     }
 
     /// Wraps the session object that stands for `key` under the carrier.
