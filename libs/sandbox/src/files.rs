@@ -1,6 +1,6 @@
 //! The files that a confined process can open.
 
-use crate::Profile;
+use crate::{Landlock, Profile};
 use landlock::{
     ABI, Access as _, AccessFs, Ruleset, RulesetAttr as _, RulesetCreatedAttr as _, RulesetError, RulesetStatus, Scope,
     make_bitflags, path_beneath_rules,
@@ -76,8 +76,12 @@ fn with_linked_files(mut paths: Vec<PathBuf>) -> Vec<PathBuf> {
     paths
 }
 
-/// Returns whether the kernel has Landlock. In either case, `exec` no longer grants privileges.
-pub(crate) fn restrict(profile: Profile, program: Option<&Path>, folder: Option<&Path>) -> Result<bool, RulesetError> {
+/// Returns how much the kernel enforces. In any case, `exec` no longer grants privileges.
+pub(crate) fn restrict(
+    profile: Profile,
+    program: Option<&Path>,
+    folder: Option<&Path>,
+) -> Result<Landlock, RulesetError> {
     let read = AccessFs::ReadFile | AccessFs::ReadDir;
     let execute = AccessFs::ReadFile | AccessFs::Execute;
     let write = make_bitflags!(AccessFs::{WriteFile | Truncate | MakeReg | MakeDir | RemoveFile | RemoveDir});
@@ -91,7 +95,11 @@ pub(crate) fn restrict(profile: Profile, program: Option<&Path>, folder: Option<
         .add_rules(path_beneath_rules(with_linked_files(profile.settings()), read))?
         .add_rules(path_beneath_rules(folder, read | write))?
         .restrict_self()?;
-    Ok(status.ruleset != RulesetStatus::NotEnforced)
+    Ok(match status.ruleset {
+        RulesetStatus::NotEnforced => Landlock::Absent,
+        RulesetStatus::PartiallyEnforced => Landlock::Partial,
+        RulesetStatus::FullyEnforced => Landlock::Complete,
+    })
 }
 
 #[cfg(test)]

@@ -28,11 +28,22 @@ pub enum Profile {
     Processors,
 }
 
+/// How much of the Landlock rules the kernel enforces.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Landlock {
+    /// None of them.
+    Absent,
+    /// Those that an older kernel knows. The system call filter covers the rest, so nothing counts as missing.
+    Partial,
+    /// All of them.
+    Complete,
+}
+
 /// The mechanisms that the kernel has applied.
 #[derive(Debug, Clone, Copy)]
 pub struct Confinement {
-    /// Whether access to files is restricted.
-    pub has_landlock: bool,
+    /// How far access to files is restricted.
+    pub landlock: Landlock,
     /// Whether system calls are restricted.
     pub has_seccomp: bool,
 }
@@ -40,7 +51,7 @@ pub struct Confinement {
 impl Confinement {
     /// Names the mechanisms that are missing.
     pub fn missing(self) -> Option<&'static str> {
-        match (self.has_landlock, self.has_seccomp) {
+        match (self.landlock != Landlock::Absent, self.has_seccomp) {
             (true, true) => None,
             (false, true) => Some("Landlock"),
             (true, false) => Some("seccomp"),
@@ -54,8 +65,8 @@ impl Confinement {
 /// # Errors
 /// When a mechanism is available but fails. The process must not continue then.
 pub fn confine(profile: Profile, program: Option<&Path>, folder: Option<&Path>) -> anyhow::Result<Confinement> {
-    let has_landlock = files::restrict(profile, program, folder).context("cannot give up access to files")?;
+    let landlock = files::restrict(profile, program, folder).context("cannot give up access to files")?;
     process::drop_capabilities(profile).context("cannot give up capabilities")?;
     let has_seccomp = calls::restrict(profile).context("cannot build the system call filter")?;
-    Ok(Confinement { has_landlock, has_seccomp })
+    Ok(Confinement { landlock, has_seccomp })
 }

@@ -11,7 +11,7 @@ use std::os::fd::AsFd as _;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::SecretBytes;
-use tally_sandbox::Profile;
+use tally_sandbox::{Landlock, Profile};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
@@ -54,8 +54,9 @@ fn protect() -> anyhow::Result<Greeting> {
     tally_sandbox::harden(c"tallyd-outbound")?;
     // Seeding the generator would delay the first payment.
     aws_lc_rs::rand::fill(&mut [0]).ok().context("cannot get random numbers")?;
-    let missing = tally_sandbox::confine(Profile::Processors, None, None)?.missing();
-    Ok(missing.map_or(Greeting::Confined, |missing| Greeting::Unconfined(missing.to_owned().into())))
+    let confinement = tally_sandbox::confine(Profile::Processors, None, None)?;
+    let confined = Greeting::Confined { is_landlock_partial: confinement.landlock == Landlock::Partial };
+    Ok(confinement.missing().map_or(confined, |missing| Greeting::Unconfined(missing.to_owned().into())))
 }
 
 async fn obey(mut orders: OwnedReadHalf, replies: Replies) -> anyhow::Result<()> {

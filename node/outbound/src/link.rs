@@ -183,7 +183,10 @@ impl Drop for Supervisor {
 
 fn note_greeting(greeting: Greeting, pid: u32, missing: &OnceLock<String>) -> anyhow::Result<()> {
     match greeting {
-        Greeting::Confined => tracing::info!(pid, "the outbound process has started, confined by Landlock and seccomp"),
+        Greeting::Confined { is_landlock_partial } => {
+            let landlock = if is_landlock_partial { "a part of Landlock" } else { "Landlock" };
+            tracing::info!(pid, "the outbound process has started, confined by {landlock} and seccomp");
+        }
         Greeting::Unconfined(names) => {
             let missing = missing.get_or_init(|| names.0);
             tracing::warn!(pid, missing, "the outbound process has started, but is not fully confined");

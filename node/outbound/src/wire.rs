@@ -65,7 +65,7 @@ pub(crate) struct Request<'a> {
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Greeting {
     /// It has protected its memory, and given up its access to files and most system calls.
-    Confined,
+    Confined { is_landlock_partial: bool },
     /// It has protected its memory, but the kernel lacks these means of confinement.
     Unconfined(Detail),
     /// It cannot protect its memory, and exits.

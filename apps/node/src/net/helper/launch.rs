@@ -15,7 +15,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use tally_channel::process::LOG_LEVEL_VARIABLE;
-use tally_sandbox::{CA_VARIABLES, Confinement, Profile};
+use tally_sandbox::{CA_VARIABLES, Confinement, Landlock, Profile};
 use tokio::io::AsyncReadExt as _;
 
 /// The launcher's first argument. The role follows, and then the helper's folder if it has one.
@@ -111,7 +111,10 @@ fn pass_listener(shared: &Shared, port: Port, to: &UnixStream) -> io::Result<usi
 
 /// The launcher has no log, so its report also has an error number, or 0, for each step that may fail.
 pub(super) async fn read_report(from: &mut tokio::net::UnixStream, role: Role) -> io::Result<Confinement> {
-    let confinement = Confinement { has_landlock: from.read_u8().await? == 1, has_seccomp: from.read_u8().await? == 1 };
+    let reported = from.read_u8().await?;
+    let landlock = [Landlock::Partial, Landlock::Complete].into_iter().find(|level| *level as u8 == reported);
+    let landlock = landlock.unwrap_or(Landlock::Absent);
+    let confinement = Confinement { landlock, has_seccomp: from.read_u8().await? == 1 };
     for setting in ["oom_score_adj", "RLIMIT_DATA"] {
         let number = from.read_u8().await?;
         if number != 0 {
@@ -150,9 +153,9 @@ pub fn launch_helper() -> anyhow::Result<Infallible> {
     let limit_error = error_number(limit_memory());
     tally_sandbox::harden(c"tally-helper")?;
     folder.iter().try_for_each(std::env::set_current_dir)?;
-    let Confinement { has_landlock, has_seccomp } =
+    let Confinement { landlock, has_seccomp } =
         tally_sandbox::confine(profile(role), Some(&program), folder.as_deref())?;
-    rustix::io::write(io::stdin(), &[has_landlock.into(), has_seccomp.into(), score_error, limit_error])?;
+    rustix::io::write(io::stdin(), &[landlock as u8, has_seccomp.into(), score_error, limit_error])?;
     // SQLite sorts large results in temporary files, and can write nowhere else.
     let error = Command::new(&program).arg(role.as_str()).env("SQLITE_TMPDIR", ".").exec();
     Err(error).with_context(|| format!("cannot execute {}", program.display()))

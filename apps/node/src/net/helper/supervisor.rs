@@ -76,7 +76,8 @@ async fn talk(shared: &Shared, mut socket: UnixStream, pid: u32, inodes: Inodes)
     let watch = async {
         ping(&channel).await?;
         let not_confined_by = confinement.missing();
-        tracing::info!(helper = shared.role.as_str(), pid, not_confined_by, "a helper process has started");
+        let landlock = confinement.landlock;
+        tracing::info!(helper = shared.role.as_str(), pid, not_confined_by, ?landlock, "a helper process has started");
         shared.state.send_replace(State::Running(channel.clone(), confinement));
         while inodes == launch::profile(shared.role).inodes() {
             sleep(timings().housekeeping).await;
