@@ -114,6 +114,13 @@ fn read_key(text: &str) -> Result<p256::ecdsa::VerifyingKey, &'static str> {
     )
 }
 
+/// A PCR starts as all ones, or as zeros with the start's locality in the last byte. Firmware closes even an unused PCR
+/// with a separator event of four zero bytes.
+fn measures_nothing(value: &Digest) -> bool {
+    let only_separator = Digest::of(&[[0; 32], Digest::of(&[0; 4]).0].concat());
+    value.0 == [0xff; 32] || value.0.starts_with(&[0; 31]) || *value == only_separator
+}
+
 fn read_measurement(table: &BTreeMap<String, String>) -> Result<Measurement, String> {
     let mut values = BTreeMap::new();
     for (number, value) in table {
@@ -126,6 +133,11 @@ fn read_measurement(table: &BTreeMap<String, String>) -> Result<Measurement, Str
     }
     if values.is_empty() {
         return Err("it needs at least one PCR".into());
+    }
+    if values.values().all(measures_nothing) {
+        return Err("it measures nothing, because all its PCRs are unused and would match any software: turn on \
+                    measured boot, or choose PCRs that the boot chain extends"
+            .into());
     }
     let joined: Vec<u8> = values.values().flat_map(|value| value.0).collect();
     Ok(Measurement { pcrs: values.into_keys().collect(), digest: Digest::of(&joined) })

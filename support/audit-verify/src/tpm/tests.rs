@@ -57,6 +57,18 @@ fn only_the_listed_starts_are_exempt() {
 }
 
 #[test]
+fn a_measurement_of_only_unused_pcrs_cannot_be_pinned() {
+    let (node, _) = PINS.split_once("[measurement").unwrap();
+    let zero = "0".repeat(64);
+    let only_separator = "3d458cfe55cc03ea1f443f1562beec8df51c75e14a9fcf9a7234a13f198e7969";
+    for unused in [zero.clone(), "F".repeat(64), format!("{:064}", 3), only_separator.into()] {
+        let error = Pins::parse(&format!("{node}[measurement.good]\n0 = '{unused}'\n4 = '{zero}'")).unwrap_err();
+        assert!(error.to_string().contains("measures nothing"), "{error}");
+        Pins::parse(&format!("{PINS}\n11 = '{unused}'")).unwrap();
+    }
+}
+
+#[test]
 fn mistakes_in_the_pins_are_named() {
     let (node, _) = PINS.split_once("[measurement").unwrap();
     for (text, expected) in [
