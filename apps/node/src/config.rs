@@ -35,6 +35,7 @@ use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use tally_domain::kek::{DESTROY_DELAY_MAX_MS, DESTROY_DELAY_MIN_MS};
+use tally_domain::next_step::is_packaged;
 use tally_domain::time::parse_duration;
 use tally_domain::{ClusterId, HsmLevel, NodeName};
 use tally_hsm_adapter::{PinSource, WORKERS_MAX};
@@ -429,6 +430,11 @@ pub enum LogFormat {
 }
 
 impl Config {
+    /// How other operators start a maintenance task, if their nodes are installed like this one.
+    pub fn peer_program(&self) -> &'static str {
+        if is_packaged(&self.file) { "tallyd-admin" } else { "tallyd --config node.toml" }
+    }
+
     /// Reads the file and makes its paths absolute.
     ///
     /// # Errors

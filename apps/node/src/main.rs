@@ -261,7 +261,7 @@ fn start(args: &Args) -> anyhow::Result<()> {
         print_line(&format!("the next start creates an empty store in {}", config.data_dir.display()))?;
         print_line("it will have no shares, cards or audit log; if the node's data still exists, put it there first")?;
         let accept = NextStep::new(Actor::OtherOperators, "if it has run before, accept it (docs/runbooks/restore.md)")
-            .command(format!("tallyd --config node.toml --accept-restore {}", config.name));
+            .command(format!("{} --accept-restore {}", config.peer_program(), config.name));
         return print_steps(&[start_step(&config), accept]);
     }
     if !args.accept_node.is_empty() || !args.accept_voting.is_empty() {

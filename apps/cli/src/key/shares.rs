@@ -7,6 +7,7 @@
 use super::erasure::Erasure;
 use crate::intents::IntentStore;
 use crate::policy::simulate_intent;
+use crate::setup::join::peer_tallyd_command;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use tally_cli_support::input;
@@ -152,8 +153,8 @@ impl Plan {
         lines.extend((!leaving.is_empty()).then(|| field("leaving", leaving)));
         let repaired = params.change.repaired();
         let dealers = join_names(before.nodes.iter().filter(|node| !repaired.contains(node)));
-        let consent =
-            |node| field("consent", format!("at {dealers}: tallyd --config FILE --accept-repair {key} {node}"));
+        let accept = peer_tallyd_command("--accept-repair");
+        let consent = |node| field("consent", format!("at {dealers}: {accept} {key} {node}"));
         lines.extend(repaired.iter().map(consent));
         if after.threshold.t() == after.threshold.n() {
             lines.push(field("warning", "there is no spare share: a lost share can be recovered only from its backup"));

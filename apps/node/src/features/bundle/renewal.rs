@@ -165,10 +165,9 @@ pub fn findings(ctx: &BundleContext) -> Vec<Finding> {
             let unreachable =
                 ctx.peers.by_reachability().into_iter().filter(|peer| bundle::gossip::is_silent(ctx, peer));
             let blocked_by = |peer| {
-                let remedy = format!(
-                    "have its operator start it; if it is lost, have each other operator run `tallyd --config \
-                     node.toml --accept-node {peer}=none`"
-                );
+                let command = format!("{} --accept-node {peer}=none", ctx.config.peer_program());
+                let remedy =
+                    format!("have its operator start it; if it is lost, have each other operator run `{command}`");
                 warning(FindingKind::RenewalAtRisk, format!("lacks the vote of {peer}, which is unreachable"), remedy)
             };
             unreachable.map(blocked_by).collect()

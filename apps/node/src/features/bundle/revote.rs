@@ -146,8 +146,8 @@ pub(super) fn note_revote(ctx: &BundleContext, active: &Bundle, kind: VoteKind) 
 pub fn finding(ctx: &BundleContext) -> Option<Finding> {
     let active = ctx.bundle();
     let version = active.version();
-    let command = format!("`tallyd --config node.toml --accept-revote {version}`");
-    let mut remedy = format!("follow docs/operate/upgrades.md, in which every operator runs {command}");
+    let command = format!("{} --accept-revote {version}", ctx.config.peer_program());
+    let mut remedy = format!("follow docs/operate/upgrades.md, in which every operator runs `{command}`");
     let message = if *ctx.split.revote.lock() == Some(active.digest()) {
         remedy += "; each node that has consented reports this; undo a consent given by mistake with --withdraw";
         format!("{} has its operator's consent to a revote after version {version}, and waits for it", ctx.name())
