@@ -2,6 +2,7 @@
 
 mod hsm_backups;
 mod key_export;
+mod new_shares;
 mod offline;
 pub mod rebuild;
 

@@ -1,5 +1,6 @@
 //! Writes backups, encrypted to the node's recovery key, into its backup directory, and reports their status.
 
+pub mod confirm;
 pub mod health;
 mod obsolete;
 pub mod peers;
@@ -32,6 +33,12 @@ use tokio::time::Instant;
 /// Timeout for the backup directory. A file normally takes milliseconds, but a network file system can hang
 /// indefinitely.
 const BACKUP_DIR_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The file that [`check_writable`] writes and removes.
+const PROBE_FILE: &str = ".write-test";
+
+/// More than the backup of a share takes, so that a full volume fails the test.
+const PROBE_BYTES: usize = 16 * 1024;
 
 /// The state and handles for backups of shares.
 pub struct BackupContext {
@@ -66,6 +73,11 @@ impl BackupContext {
         self.coverage_changes.load(Ordering::Relaxed)
     }
 
+    /// Wakes [`maintain`], to back up the quorum certificate of shares that have just become active.
+    pub fn write_certificates(&self) {
+        self.wake.notify_one();
+    }
+
     fn count_coverage_change(&self) {
         self.coverage_changes.fetch_add(1, Ordering::Relaxed);
     }
@@ -76,9 +88,38 @@ impl BackupContext {
 /// # Errors
 /// `BACKUP_FAILED`; the node's own log has the cause.
 pub async fn store(ctx: &Arc<BackupContext>, draft: Draft) -> Result<StoredBackup, Refusal> {
+    write_with(ctx, |ctx, target| write(ctx, target, draft)).await
+}
+
+/// Tests the backup directory before this node joins a session that gives it a share. If it failed only at the end,
+/// each retry would leave one more useless share in the other holders' backups.
+///
+/// # Errors
+/// `BACKUP_FAILED`.
+pub async fn check_writable(ctx: &Arc<BackupContext>) -> Result<(), Refusal> {
+    if ctx.backups.target().is_none() {
+        return Ok(());
+    }
+    write_with(ctx, |_, target| {
+        target.backup_dir.put(PROBE_FILE, &[0; PROBE_BYTES])?;
+        Ok(std::fs::remove_file(target.backup_dir.dir().join(PROBE_FILE))?)
+    })
+    .await
+}
+
+/// Runs `work` if the recovery key and the backup directory may be used for new files.
+async fn write_with<T: Send + 'static>(
+    ctx: &Arc<BackupContext>,
+    work: impl FnOnce(&BackupContext, &BackupTarget) -> anyhow::Result<T> + Send + 'static,
+) -> Result<T, Refusal> {
     let stored = async {
         recovery_key::check_not_former(ctx).await?;
-        with_backup_dir(ctx, |ctx, target| write(ctx, target, draft)).await
+        with_backup_dir(ctx, |ctx, target| {
+            anyhow::ensure!(!ctx.backups.inventory().is_key_replaced, "the configured recovery key has been replaced");
+            scan::prepare(ctx, target)?;
+            work(ctx, target)
+        })
+        .await
     };
     stored.await.map_err(|error| {
         tracing::error!(error = format!("{error:#}"), "cannot write a backup");
@@ -119,8 +160,6 @@ pub async fn with_backup_dir<T: Send + 'static>(
 }
 
 fn write(ctx: &BackupContext, target: &BackupTarget, draft: Draft) -> anyhow::Result<StoredBackup> {
-    anyhow::ensure!(!ctx.backups.inventory().is_key_replaced, "the configured recovery key has been replaced");
-    scan::prepare(ctx, target)?;
     let backup = on_wiped_stack(|| Backup::seal(draft, &target.key, now(), &mut fresh_rng()))?;
     let failpoints = [Failpoint::BACKUP, Failpoint::for_backup(backup.label.kind)];
     failpoints.iter().for_each(|point| point.crash_if_set(Moment::Before));

@@ -116,7 +116,9 @@ pub async fn create(ctx: Arc<KeyContext>, call: Call) -> Result<v1::CreateKeyRes
         hsm::create(ctx.clone(), request).await.map(|(entry, rule)| (encode::hsm_key_to_proto(&entry), rule))?
     } else {
         ctx.check_signer()?;
-        pipeline::run(&ctx, request, admit).await.map(|(entry, rule)| (encode::key_to_proto(&entry, None), rule))?
+        let (entry, rule) = pipeline::run(&ctx, request, admit).await?;
+        backup::confirm::wait_for_holders(&ctx.backup, &entry.record.name).await;
+        (encode::key_to_proto(&entry, None), rule)
     };
     backup::status::set_backup_status(&ctx.backup, &mut key);
     Ok(v1::CreateKeyResponse { key: Some(key), rule })
@@ -195,6 +197,7 @@ async fn lead<S: KeySource>(
 ) -> Result<KeyEntry, Refusal> {
     let name = permit.intent().key.clone();
     let members = members(ctx)?;
+    backup::check_writable(&ctx.backup).await?;
     let name_lock = replacement::lock_name(ctx, &name, NameUse::Session)?;
     let mut session_id: SessionKey = [0; 16];
     fresh_rng().fill_bytes(&mut session_id);
@@ -305,6 +308,7 @@ async fn participate<S: KeySource>(
     let outcome = drive(&ctx.sign, session_handle.into(), key.clone(), me, names, session, actions).await;
     if let Ok(created) = &outcome {
         ctx.keys.put(created.record.clone(), KeyState::Active);
+        ctx.backup.write_certificates();
         import::one_time_keys::erase_finished(ctx);
     }
     replacement::after_session(ctx, &key, earlier_record).await;
@@ -358,6 +362,7 @@ async fn activate_from_certificate(
     replacement::confirm_with_holders(ctx, &record).await?;
     commit(ctx, activate_batch(&CreatedKey { record: record.clone(), certificate }, &ctx.boot, now())).await?;
     ctx.keys.put(record.clone(), KeyState::Active);
+    ctx.backup.write_certificates();
     // The peers' lists of shares were read without this key, and may not change again.
     ctx.sign.shares.health().mark_replaced(name);
     Ok(KeyEntry { record: Arc::new(record), state: KeyState::Active })

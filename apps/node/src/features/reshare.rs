@@ -8,6 +8,7 @@
 pub mod member;
 
 use crate::clock::now;
+use crate::features::backup;
 use crate::features::bans::state::Bans;
 use crate::features::bundle::BundleContext;
 use crate::features::key::{KeyContext, sync_key};
@@ -97,6 +98,7 @@ pub async fn change(
     if response.switched {
         let certificate = Report::from_store(&*ctx.store, key, None)?.certificate.ok_or(Reason::Tampered)?;
         response.behind = announce(ctx, &certificate).await;
+        backup::confirm::wait_for_holders(&ctx.shares.backup, key).await;
     }
     Ok(response)
 }

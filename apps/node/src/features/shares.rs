@@ -39,7 +39,8 @@ pub const KEYS_MAX: usize = 100_000;
 pub struct SharesContext {
     core: Arc<Core>,
     bans: Arc<Bans>,
-    backup: Arc<BackupContext>,
+    /// The backups of the shares.
+    pub backup: Arc<BackupContext>,
     health: ShareHealth,
     epochs: Epochs,
     /// Wakes [`maintain`].

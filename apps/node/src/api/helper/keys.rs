@@ -121,9 +121,9 @@ impl<'a> BackupStates<'a> {
     fn of_shares(&self, record: &KeyRecord) -> Vec<(NodeName, BackupState)> {
         let state = |holder: &NodeName, coverage| match coverage {
             _ if self.without_recovery_key.contains(holder) => BackupState::NoRecoveryKey,
-            Some(BackupCoverage::Share | BackupCoverage::ShareAndCertificate) => BackupState::BackedUp,
-            Some(BackupCoverage::Nothing) if self.is_scanned || holder != self.node.name() => BackupState::Missing,
-            Some(BackupCoverage::Nothing) | None => BackupState::Unknown,
+            Some(BackupCoverage::ShareAndCertificate) => BackupState::BackedUp,
+            Some(_) if self.is_scanned || holder != self.node.name() => BackupState::Missing,
+            Some(_) | None => BackupState::Unknown,
         };
         let holders = coverage_by_holder(&self.node.backup, record).into_iter();
         holders.map(|(holder, coverage)| (holder.clone(), state(holder, coverage))).collect()

@@ -7,7 +7,7 @@
 
 use super::peers::holders_lacking_backup;
 use crate::features::backup::BackupContext;
-use crate::features::backup::state::{BackupCoverage, ObsoleteBackup, StoredBackup};
+use crate::features::backup::state::{ObsoleteBackup, StoredBackup};
 use std::collections::HashSet;
 use tally_backup_format::{BackupKind, share};
 use tally_domain::Digest;
@@ -62,7 +62,7 @@ fn classify(
         () if has_former_recovery_key => "under a former recovery key",
         () => return None,
     };
-    let holders_without_backup = holders_lacking_backup(ctx, current, BackupCoverage::ShareAndCertificate);
+    let holders_without_backup = holders_lacking_backup(ctx, current);
     let is_drill_unconfirmed = ctx.backups.inventory().drill.1.as_ref().is_some_and(|drill| !drill.confirms_shares());
     let keep_reason = if is_drill_unconfirmed {
         Some("the last drill did not pass".into())

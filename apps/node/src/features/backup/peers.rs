@@ -10,7 +10,7 @@ use tally_domain::{Digest, NodeName};
 use tally_proto::v1;
 
 /// Returns whether this node has backed up its share of the key, and the key's quorum certificate.
-fn local_coverage(ctx: &BackupContext, record: &KeyRecord) -> BackupCoverage {
+pub(super) fn local_coverage(ctx: &BackupContext, record: &KeyRecord) -> BackupCoverage {
     match (has_backup(ctx, BackupKind::Share, record), has_backup(ctx, BackupKind::Certificate, record)) {
         (false, _) => BackupCoverage::Nothing,
         (true, false) => BackupCoverage::Share,
@@ -27,6 +27,15 @@ pub fn status_name(ctx: &BackupContext, record: &KeyRecord) -> &'static str {
     }
 }
 
+/// The inverse of [`status_name`].
+pub(super) fn parse_coverage(name: &str) -> BackupCoverage {
+    match name {
+        "share" => BackupCoverage::Share,
+        "certified" => BackupCoverage::ShareAndCertificate,
+        _ => BackupCoverage::Nothing,
+    }
+}
+
 /// The initial report for a peer, before its first page arrives. It marks none of `keys` as backed up.
 pub fn initial_report(keys: &[KeyEntry]) -> PeerBackups {
     let keys =
@@ -38,16 +47,11 @@ pub fn initial_report(keys: &[KeyEntry]) -> PeerBackups {
 pub fn add_page(report: &mut PeerBackups, page: &v1::FetchSharesResponse) {
     report.recovery_key = Digest::from_slice(&page.recovery_key);
     for share in &page.shares {
-        let coverage = match share.backup.as_str() {
-            "share" => BackupCoverage::Share,
-            "certified" => BackupCoverage::ShareAndCertificate,
-            _ => BackupCoverage::Nothing,
-        };
-        report.keys.insert((share.key.clone(), share.epoch), coverage);
+        report.keys.insert((share.key.clone(), share.epoch), parse_coverage(&share.backup));
     }
 }
 
-/// The backup coverage of each holder of a key. It is `None` for a peer that has not reported since this node started.
+/// The backup coverage of each holder of a key. It is `None` for a peer that has not reported on this epoch yet.
 pub fn coverage_by_holder<'a>(
     ctx: &BackupContext,
     record: &'a KeyRecord,
@@ -57,19 +61,16 @@ pub fn coverage_by_holder<'a>(
     let backup_inventory = ctx.backups.inventory();
     let coverage_of = |holder: &NodeName| match backup_inventory.peers.get(holder) {
         _ if holder == ctx.name() => Some(own_coverage),
-        // A key missing from the report was created after the report was fetched. Its share is backed up, because a
-        // node with a recovery key writes the backup before it signs the record.
-        Some(peer) if peer.recovery_key.is_some() => {
-            Some(peer.keys.get(&key).copied().unwrap_or(BackupCoverage::Share))
-        }
+        Some(peer) if peer.recovery_key.is_some() => peer.keys.get(&key).copied(),
         Some(_) => Some(BackupCoverage::Nothing),
         None => None,
     };
     record.participants.iter().map(|holder| (holder, coverage_of(holder))).collect()
 }
 
-/// The holders of a key whose backup coverage is not known to be at least `wanted`.
-pub(super) fn holders_lacking_backup(ctx: &BackupContext, record: &KeyRecord, wanted: BackupCoverage) -> Vec<String> {
+/// The holders of a key that are not known to have backed up both their share and the quorum certificate.
+pub(super) fn holders_lacking_backup(ctx: &BackupContext, record: &KeyRecord) -> Vec<String> {
+    let wanted = BackupCoverage::ShareAndCertificate;
     let lacking = coverage_by_holder(ctx, record).into_iter().filter(|(_, coverage)| *coverage < Some(wanted));
     lacking.map(|(holder, _)| holder.to_string()).collect()
 }

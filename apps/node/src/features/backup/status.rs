@@ -3,7 +3,7 @@
 use super::{obsolete, peers, recovery_key};
 use crate::clock::now;
 use crate::features::backup::BackupContext;
-use crate::features::backup::state::{BackupCoverage, BackupItem, BackupItemState, ObsoleteBackup};
+use crate::features::backup::state::{BackupItem, BackupItemState, ObsoleteBackup};
 use tally_backup_format::{BackupKind, share};
 use tally_domain::KeyName;
 use tally_domain::key::{KeyRecord, KeyState};
@@ -16,9 +16,7 @@ const LISTED_MAX: usize = 200;
 pub fn set_backup_status(ctx: &BackupContext, key: &mut v1::Key) {
     let Some(name) = KeyName::parse(&key.name).ok().filter(|name| ctx.retirements.get(name).is_none()) else { return };
     key.not_backed_up_at = match ctx.keys.get(&name) {
-        Some(entry) if entry.state == KeyState::Active => {
-            peers::holders_lacking_backup(ctx, &entry.record, BackupCoverage::Share)
-        }
+        Some(entry) if entry.state == KeyState::Active => peers::holders_lacking_backup(ctx, &entry.record),
         None if key.home == ctx.name().as_str() => {
             let inventory = ctx.backups.inventory();
             let items = inventory.reported.values().flat_map(|(items, _)| items).filter(|item| item.name == key.name);

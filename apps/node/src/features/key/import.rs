@@ -40,6 +40,7 @@ pub async fn import(ctx: Arc<KeyContext>, call: Call, shares: Vec<Vec<u8>>) -> R
     let work = Import::new(params.into_iter().flat_map(|params| params.target.holders).zip(shares))?;
     let admit = |ctx: &KeyContext, verified: VerifiedIntent, _: Option<&[u8]>| work.admit(ctx, verified);
     let (entry, rule) = pipeline::run(&ctx, request, admit).await?;
+    backup::confirm::wait_for_holders(&ctx.backup, &entry.record.name).await;
     let mut key = encode::key_to_proto(&entry, None);
     backup::status::set_backup_status(&ctx.backup, &mut key);
     Ok(v1::ImportKeyResponse { key: Some(key), rule })

@@ -1,9 +1,9 @@
 //! Takes part in key generations and imports that other nodes lead. This node admits each request independently.
 
-use crate::features::bundle;
 use crate::features::key::import::Import;
 use crate::features::key::replacement::{self, NameUse};
 use crate::features::key::{self, CreateKey, KeyContext, KeySource};
+use crate::features::{backup, bundle};
 use crate::net::{deadline, wire};
 use crate::pipeline::{self, Request};
 use crate::telemetry::causes::tampered;
@@ -34,6 +34,7 @@ pub async fn propose_key(
     let session = (proposal.session.as_slice(), proposal.participants.as_slice());
     if request.verified.intent().action_kind() != ActionKind::ImportKey {
         let permit = pipeline::join(ctx, &request, key::admit).await?;
+        backup::check_writable(&ctx.backup).await?;
         return start_session(ctx, session, permit, CreateKey, guard);
     }
     // Two leaders must not wait for each other.
@@ -41,6 +42,7 @@ pub async fn propose_key(
     let import = Import::new([(ctx.name().clone(), proposal.import_share)])?;
     let admit = |ctx: &KeyContext, verified: VerifiedIntent, _: Option<&[u8]>| import.admit(ctx, verified);
     let permit = pipeline::join(ctx, &request, admit).await?;
+    backup::check_writable(&ctx.backup).await?;
     start_session(ctx, session, permit, import, (lock, guard))
 }
 

@@ -6,12 +6,12 @@
 
 use super::{Change, Permit, admit};
 use crate::clock::now;
-use crate::features::bundle;
 use crate::features::reshare::ReshareContext;
 use crate::features::shares::changes::VotedChange;
 use crate::features::shares::{cleanup, epochs, repair};
 use crate::features::sign::drive::{FailedSession, drive};
 use crate::features::sign::sessions::{SessionHandle, SessionKey};
+use crate::features::{backup, bundle};
 use crate::net::links::CALL_TIMEOUT;
 use crate::net::wire;
 use crate::pipeline::approval::cancel;
@@ -63,6 +63,9 @@ impl JoinedSession {
         members.others().try_for_each(|(_, peer)| ctx.peers.check_fence(peer))?;
         if let Some(banned) = ctx.bans.find_banned(key, &members.names()) {
             return Err(Refusal::new(Reason::PeerBanned).with("peer", banned.as_str()));
+        }
+        if change.holders().contains(me) {
+            backup::check_writable(&ctx.shares.backup).await?;
         }
         let mut share = None;
         if proposal.dealers.contains(me) {

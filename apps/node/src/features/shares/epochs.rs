@@ -151,6 +151,7 @@ pub async fn switch(ctx: &Arc<SharesContext>, certified: CertifiedEpoch) -> Resu
         commit(&ctx, batch).await?;
         ctx.past_epochs.invalidate(&record.name);
         ctx.keys.switch(record);
+        ctx.backup.write_certificates();
         ctx.health.mark_replaced(&record.name);
         ctx.epochs.schedule(&record.name, Duration::ZERO, None);
         tracing::info!(key = %record.name, epoch = record.epoch.0, "the key has new shares");
