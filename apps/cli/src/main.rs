@@ -13,6 +13,7 @@ mod batch;
 mod bundle_notice;
 mod ceremony;
 mod cert;
+mod cluster;
 mod domain;
 mod enrolment;
 mod events;
@@ -138,6 +139,12 @@ enum Command {
     /// Show the status of the nodes' audit log archives, or preview a retention.
     #[command(subcommand)]
     Archive(archive::Archive),
+    /// Create, sign and join a new cluster's file, and check the running cluster.
+    #[command(subcommand)]
+    Cluster(Box<cluster::Cluster>),
+    /// Set up an admin, who signs policy bundles.
+    #[command(subcommand)]
+    Admin(setup::admin::Admin),
     /// Set up a node, or show the status of the nodes.
     #[command(subcommand)]
     Node(node::Node),
@@ -215,6 +222,8 @@ async fn run(command: Command, profile: &profile::ProfileArg, out: Printer) -> a
         Command::Policy(policy) => policy.run(profile).await,
         Command::Audit(audit) => audit.run(profile, out).await,
         Command::Archive(archive) => Ok(archive.run(&profile.client()?).await),
+        Command::Cluster(cluster) => cluster.run(profile).await,
+        Command::Admin(admin) => admin.run(),
         Command::Node(node) => node.run(profile).await,
         Command::Service(service) => Box::pin(service.run(profile, out)).await,
         Command::Client(client) => client.run(),

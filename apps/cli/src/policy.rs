@@ -24,7 +24,13 @@ mod steps;
 mod test;
 mod veto;
 
+pub use diff::printable;
+pub use enrol::{FIRST_GROUPS, FIRST_RULES};
 pub use fetch::{ActiveBundle, Fetch};
+pub use init::FIRST_HEADER;
+pub use review::text as review_text;
+pub use show::header_lines;
+pub use sign::validity;
 pub use simulate::simulate_intent;
 
 use std::path::{Path, PathBuf};

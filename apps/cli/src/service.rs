@@ -8,6 +8,8 @@ mod line;
 mod rollout;
 mod template;
 
+pub use template::Spec;
+
 use crate::cert::holder::{ENROLMENT_FILE, PROFILE, TlsIdentity};
 use crate::policy::{ActiveBundle, Fetch};
 use folder::Folder;
@@ -24,7 +26,7 @@ use tally_domain::next_step::{Actor, NextStep, shell_quote};
 use tally_domain::roster::NodeRole;
 use tally_domain::{NodeName, Reason};
 use tally_policy::Bundle;
-use template::{Spec, Template};
+use template::Template;
 
 const EVM_SCHEME: &str = "ecdsa-secp256k1";
 

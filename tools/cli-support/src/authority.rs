@@ -38,7 +38,8 @@ pub enum CertSubject {
 
 /// An authority with its private key.
 pub struct Authority {
-    cluster: ClusterId,
+    /// The cluster that its certificates name.
+    pub cluster: ClusterId,
     not_after: UnixMillis,
     issuer: Issuer<'static, KeyPair>,
 }
@@ -49,6 +50,14 @@ impl CertSubject {
         match self {
             Self::Node(name, _) => format!("spiffe://{cluster}/node/{name}"),
             Self::Client(id) => format!("spiffe://{cluster}/client/{id}"),
+        }
+    }
+
+    /// Returns a node's hosts. A client has none.
+    pub fn hosts(&self) -> &[String] {
+        match self {
+            Self::Node(_, hosts) => hosts,
+            Self::Client(_) => &[],
         }
     }
 

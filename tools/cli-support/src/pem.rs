@@ -168,7 +168,8 @@ impl CsrKey {
         Ok(key.map_err(|why| UsageError(format!("{} {why}", path.display())))?)
     }
 
-    fn parse(der: &[u8]) -> Result<Self, &'static str> {
+    /// Parses a request in DER.
+    pub fn parse(der: &[u8]) -> Result<Self, &'static str> {
         let (_, request) = X509CertificationRequest::from_der(der).map_err(|_| "is not a valid certificate request")?;
         let info = &request.certification_request_info;
         let signature = &request.signature_value.data;

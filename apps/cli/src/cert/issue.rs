@@ -1,6 +1,7 @@
 //! `tally cert issue`: issues several certificates in one visit to the offline CA.
 
 use super::{CLIENT_DAYS, NODE_DAYS};
+use crate::cluster::cards::{Cards, Member};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -19,8 +20,13 @@ pub struct Issue {
     /// First create the CA for this cluster, as `tally cert authority` does.
     #[arg(long, value_name = "CLUSTER")]
     new_authority: Option<ClusterId>,
+    /// A directory of enrolment files, as NAME.toml or NAME/card.toml. Get them from their owners.
+    ///
+    /// Each node and client gets the name in its entry, and only a node gets a host.
+    #[arg(long, value_name = "DIR", required_unless_present_any = ["nodes", "clients"])]
+    enrolments: Option<PathBuf>,
     /// A node's name, its hosts (separated by commas), and its certificate signing request. May be repeated.
-    #[arg(long = "node", num_args = 3, value_names = ["NAME", "HOSTS", "REQUEST"], required_unless_present = "clients")]
+    #[arg(long = "node", num_args = 3, value_names = ["NAME", "HOSTS", "REQUEST"])]
     nodes: Vec<String>,
     /// A client's ID and its certificate signing request. May be repeated.
     #[arg(long = "client", num_args = 2, value_names = ["ID", "REQUEST"])]
@@ -43,7 +49,11 @@ struct Request {
 impl Issue {
     /// Checks every request and output path before it writes anything.
     pub fn run(self) -> anyhow::Result<CommandOutput> {
-        let requests = self.requests()?;
+        let mut requests = self.requests()?;
+        if let Some(dir) = &self.enrolments {
+            requests.extend(self.enrolled(Cards::read(dir)?)?);
+        }
+
         let ca_copy = self.out.join(authority::CERT);
         let mut paths = BTreeSet::from([self.authority.join(authority::CERT)]);
         for path in requests.iter().map(|request| &request.out).chain([&ca_copy]) {
@@ -72,9 +82,28 @@ impl Issue {
             issued.push(json!({ "file": out, "certificate": details.to_json() }));
         }
         disk::create(&ca_copy, CertChain::read(&self.authority.join(authority::CERT))?.text()?, Mode::Public)?;
+        if self.enrolments.is_some() {
+            lines.push("First check every name and host above: clients trust whoever has such a certificate.".into());
+        }
         lines.push(format!("Hand out the files in {}. Keep {} offline.", self.out.display(), self.authority.display()));
-        let steps = requests.iter().map(|request| super::install_step(&request.subject, &request.out, &ca_copy));
+        // `tally cluster join` installs the certificates of enrolment files.
+        let by_hand = requests.iter().filter(|_| self.enrolments.is_none());
+        let steps = by_hand.map(|request| super::install_step(&request.subject, &request.out, &ca_copy));
         Ok(CommandOutput::success(lines.join("\n"), json!({ "certificates": issued, "ca": ca_copy })).next_steps(steps))
+    }
+
+    fn enrolled(&self, cards: Cards) -> anyhow::Result<Vec<Request>> {
+        let cluster = match &self.new_authority {
+            Some(cluster) => cluster.clone(),
+            None => Authority::open(&self.authority)?.cluster,
+        };
+        anyhow::ensure!(cluster == cards.cluster, "the CA is for `{cluster}`, but the files for `{}`", cards.cluster);
+
+        let requests = cards.members.into_iter().map(|(name, Member { subject, key, .. })| {
+            let days = self.days.unwrap_or(if subject.hosts().is_empty() { CLIENT_DAYS } else { NODE_DAYS });
+            Request { subject, key, days, out: self.out.join(format!("{name}.pem")) }
+        });
+        Ok(requests.collect())
     }
 
     fn requests(&self) -> anyhow::Result<Vec<Request>> {

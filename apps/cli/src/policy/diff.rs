@@ -117,7 +117,7 @@ pub(super) fn change_lines(change: &Change) -> Vec<String> {
 }
 
 /// Makes another admin's text safe to review, by replacing characters that move the cursor or hide text.
-pub(super) fn printable(line: &str) -> String {
+pub fn printable(line: &str) -> String {
     let is_hiding_char = |c: char| {
         c.is_control()
             || matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')

@@ -17,7 +17,7 @@ use toml::{Spanned, Value};
 
 const ROSTER: &str = "roster.toml";
 
-const FIRST_RULES: &str = r#"// No rule here lets anybody sign. `tally policy init DIR` writes examples of such rules.
+pub const FIRST_RULES: &str = r#"// Signing needs rules of its own. `tally policy init DIR` writes examples.
 
 @id("operators-create-keys")
 permit (principal in Group::"operators", action == Action::"create_key", resource);
@@ -59,7 +59,7 @@ when { context.token.rows <= 1 };
 "#;
 
 /// The groups that [`FIRST_RULES`] refers to.
-const FIRST_GROUPS: [&str; 4] = ["operators", "kek-users", "card-writers", "card-readers"];
+pub const FIRST_GROUPS: [&str; 4] = ["operators", "kek-users", "card-writers", "card-readers"];
 
 /// `tally policy enrol`
 #[derive(Debug, clap::Args)]

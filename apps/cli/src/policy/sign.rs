@@ -152,7 +152,7 @@ impl Sign {
 }
 
 /// The validity period of a new bundle. By default it starts now, and lasts as long as the files allow.
-pub(super) fn validity(files: &Files, start: Option<UnixMillis>, days: Option<u64>) -> Validity {
+pub fn validity(files: &Files, start: Option<UnixMillis>, days: Option<u64>) -> Validity {
     let not_before = start.unwrap_or_else(|| clock::now().minus(BACKDATE_MS));
     match days {
         Some(days) => Validity { not_before, not_after: not_before.plus(days.saturating_mul(DAY_MS)) },

@@ -11,10 +11,12 @@
 
 mod audit;
 mod cards;
+mod cluster_file;
 mod commands;
 mod dev;
 mod hsm;
 mod intents;
+mod join;
 mod manual;
 mod policy;
 mod recipient;
