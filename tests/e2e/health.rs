@@ -2,6 +2,7 @@
 //! raise no alarm.
 
 mod capacity;
+mod links;
 
 use crate::harness::admins::{self, ALICE, BOB, NO_CHANGE, RESTRICTIVE};
 use crate::harness::cluster::{Cluster, ClusterSpec};

@@ -5,7 +5,7 @@
 //! learning node is in state sync.
 
 mod brief;
-mod health;
+pub mod health;
 mod older;
 mod replicas;
 pub mod signers;

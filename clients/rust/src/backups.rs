@@ -86,7 +86,16 @@ impl Client {
     /// [`ClientError`].
     pub async fn backups(&self) -> Result<BackupsInfo, ClientError> {
         let send = |c, r: v1::GetBackupsRequest| async move { NodeServiceClient::new(c).get_backups(r).await };
-        self.call(READ, v1::GetBackupsRequest {}, send, backups).await
+        self.call(READ, v1::GetBackupsRequest::default(), send, backups).await
+    }
+
+    /// As [`Client::backups`], but a node newer than 0.4.0 first writes a test file, and reports a failure as a fault.
+    ///
+    /// # Errors
+    /// [`ClientError`].
+    pub async fn test_backups(&self) -> Result<BackupsInfo, ClientError> {
+        let send = |c, r: v1::GetBackupsRequest| async move { NodeServiceClient::new(c).get_backups(r).await };
+        self.call(READ, v1::GetBackupsRequest { test_write: true }, send, backups).await
     }
 }
 

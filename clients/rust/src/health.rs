@@ -29,6 +29,8 @@ pub struct NodeStatus {
     pub hsm_modifiable_keys: bool,
     /// Warnings about its HSMs, which do not affect its health. Reported only to a client that can see all tenants.
     pub hsm_warnings: Vec<String>,
+    /// Whether each peer answered its last call. Empty if it runs version 0.4.0 or older.
+    pub answers: BTreeMap<NodeName, bool>,
 }
 
 /// A node's evaluation of its health.
@@ -87,13 +89,16 @@ fn node_status(mut status: v1::GetStatusResponse) -> Result<NodeStatus, BadField
                 DiskInfo { free_bytes, total_bytes, full_in_ms, write_latency_us }
             }),
         });
-    let program_sha256 = Digest::from_slice(&status.program_sha256);
-    let has_tpm_quote = status.has_tpm_quote;
-    let hsm_levels = hsm_levels(&status);
-    let hsm_modifiable_keys = status.hsm_modifiable_keys;
-    let hsm_warnings = status.hsm.as_ref().map(hsm_warnings).unwrap_or_default();
-    let info = response::node(status)?;
-    Ok(NodeStatus { info, health, program_sha256, has_tpm_quote, hsm_levels, hsm_modifiable_keys, hsm_warnings })
+    Ok(NodeStatus {
+        health,
+        program_sha256: Digest::from_slice(&status.program_sha256),
+        has_tpm_quote: status.has_tpm_quote,
+        hsm_levels: hsm_levels(&status),
+        hsm_modifiable_keys: status.hsm_modifiable_keys,
+        hsm_warnings: status.hsm.as_ref().map(hsm_warnings).unwrap_or_default(),
+        answers: status.peers.iter().filter_map(|peer| NodeName::parse(&peer.node).ok().zip(peer.answers)).collect(),
+        info: response::node(status)?,
+    })
 }
 
 fn hsm_levels(status: &v1::GetStatusResponse) -> BTreeMap<NodeName, HsmLevel> {

@@ -26,6 +26,8 @@ pub struct Survey<'a> {
     pub programs: BTreeMap<NodeName, Digest>,
     /// The nodes that logged a TPM quote at their start.
     pub quoted: BTreeSet<NodeName>,
+    /// For each node, whether each peer answered its last call.
+    pub answers: BTreeMap<NodeName, BTreeMap<NodeName, bool>>,
     /// The offset of this machine's clock from most nodes' clocks.
     pub local_offset_ms: i64,
 }
@@ -56,6 +58,7 @@ impl<'a> Survey<'a> {
                 survey.reports.extend(status.health.map(|health| (status.info.node.clone(), health)));
                 survey.programs.extend(status.program_sha256.map(|digest| (status.info.node.clone(), digest)));
                 survey.quoted.extend(status.has_tpm_quote.then(|| status.info.node.clone()));
+                survey.answers.insert(status.info.node.clone(), status.answers);
                 status.info
             });
             survey.responses.push((endpoint, response));

@@ -174,6 +174,7 @@ async fn exchange(ctx: &Arc<HeartbeatContext>, peer: &NodeName) -> Result<Follow
     if response.refusal.is_empty() {
         log::public::confirm(&ctx.log, peer);
         check_heartbeat(ctx, peer, response.greeting).await?;
+        bundle::transfer::fetch_offered(&ctx.bundles, peer, &response.offered_bundles);
         retirement::gossip::fetch_if_changed(&ctx.retirement, peer, &response.key_ends).await;
     } else if ctx.check_not_fenced().is_ok() {
         tracing::warn!(peer = %peer, reason = response.refusal, "the peer refuses this node, although this node has \
@@ -241,6 +242,7 @@ pub async fn handle_heartbeat(
         signed: seen_entries.map(|_| rollback::signatures_for(ctx, peer)).transpose()?,
         acceptance: rollback::acceptance(ctx, peer),
         home_keys: home_keys::page(ctx, peer, request.home_keys_after)?,
+        offered_bundles: bundle::transfer::offer(&ctx.bundles, peer)?,
         refusal,
         shares: ctx.shares.list_version(),
         key_ends: ctx.retirements.digest().0.to_vec(),
@@ -295,10 +297,9 @@ async fn check_heartbeat(
     let has_newer_bundle = heartbeat.bundle_version > bundle.version();
     let is_fenced = matches!(&stored, Err(refusal) if refusal.reason == Reason::RolledBack);
     ctx.peers.update_status(peer, |status| {
-        status.reachable = true;
+        status.record_heartbeat(cert.incarnation);
         status.fenced = is_fenced;
         status.syncing = heartbeat.learning;
-        status.incarnation = Some(cert.incarnation);
         status.edition = Some(heartbeat.edition.max(Edition::One.number()));
         status.bundle_digest = heartbeat.bundle_digest;
         status.bans = bans::parse_reported(&heartbeat.bans);

@@ -5,6 +5,7 @@ mod clocks;
 mod distance;
 mod liveness;
 pub mod multiplexer;
+pub mod one_way;
 pub mod rpc;
 mod stalls;
 
@@ -82,8 +83,12 @@ fn call_timeout() -> Duration {
 /// This node's view of a peer.
 #[derive(Debug, Clone, Default)]
 pub struct PeerStatus {
-    /// Whether the last call went through.
+    /// Whether a call is likely to go through: the last one did, or the peer has come back since.
     pub reachable: bool,
+    /// Whether the last call went through.
+    pub answers: bool,
+    /// How often a heartbeat has arrived while the peer was unreachable, since its last answer or start.
+    unconfirmed_returns: u32,
     /// The peer's current incarnation, which identifies its latest start.
     pub incarnation: Option<Incarnation>,
     /// The newest bundle edition that the peer supports, or `None` before its first heartbeat.

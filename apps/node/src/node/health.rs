@@ -53,6 +53,8 @@ pub struct Health {
     pub store_read: Arc<tokio::sync::Mutex<()>>,
     /// Held while peers are contacted for a report, so that callers cannot multiply the traffic between nodes.
     pub peer_refresh: Arc<tokio::sync::Mutex<()>>,
+    /// Held while the backup directory is tested, so that a backup waits for at most one test.
+    pub backup_test: tokio::sync::Mutex<()>,
     /// The outage that gRPC health checks report. The outer `None` means that nothing has been published yet.
     pub published: tokio::sync::Mutex<Option<Option<Outage>>>,
 }
@@ -66,6 +68,7 @@ impl Health {
             measurements: Mutex::default(),
             store_read: Arc::default(),
             peer_refresh: Arc::default(),
+            backup_test: tokio::sync::Mutex::default(),
             published: tokio::sync::Mutex::default(),
         }
     }

@@ -302,13 +302,17 @@ impl ClientApi {
         request: Request<v1::GetBackupsRequest>,
     ) -> Result<Response<v1::GetBackupsResponse>, Status> {
         let visibility = visibility(&self.0, &request)?;
-        refresh::backups(&self.0).await;
+        let test = async { request.get_ref().test_write && !refresh::can_write_backups(&self.0).await };
+        let (has_test_failed, ()) = tokio::join!(test, refresh::backups(&self.0));
         let is_visible =
             |name: &str| KeyName::parse(name).map_or(visibility.sees_all(), |key| visibility.sees_key(&self.0, &key));
         let mut backups = backup::status::report(&self.0.backup, is_visible);
         // Fault messages contain file names, which would reveal other tenants' key names.
         if !visibility.sees_all() && !backups.faults.is_empty() {
             backups.faults = vec!["the backup directory has a fault; only auditors can see the details".into()];
+        }
+        if has_test_failed {
+            backups.faults.insert(0, "the service cannot write to its backup directory".into());
         }
         Ok(Response::new(backups))
     }
@@ -465,6 +469,7 @@ pub fn peers(node: &Node) -> Vec<v1::Peer> {
                 node: n.name.to_string(),
                 address: n.address.clone(),
                 reachable: peer_status.reachable,
+                answers: Some(peer_status.answers),
                 incarnation: peer_status.incarnation.map(|i| i.0).unwrap_or_default(),
                 bundle_digest: peer_status.bundle_digest,
                 clock_offset_ms: peer_status.clock_offset_ms,

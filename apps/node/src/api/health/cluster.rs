@@ -8,6 +8,7 @@ use crate::node::Node;
 use tally_domain::Quorum;
 use tally_domain::health::{self, Finding, FindingKind};
 use tally_domain::reservation::{ISSUED_AT_TOLERANCE_MS, blocked_until};
+use tally_domain::roster::RosterNode;
 use tally_domain::time::median_offset;
 use tally_policy::LimitSummary;
 use tally_ports::store::INTERRUPTIONS_MAX;
@@ -37,10 +38,14 @@ pub fn peers(node: &Node) -> Vec<Finding> {
     let mut found = Vec::new();
     let mut silent = Vec::new();
     let mut offsets = Vec::new();
-    for peer in bundle.roster().nodes.iter().map(|peer| &peer.name).filter(|peer| *peer != name) {
+    for RosterNode { name: peer, address, .. } in bundle.roster().nodes.iter().filter(|peer| peer.name != *name) {
         let status = node.peers.status(peer);
         if status.reachable {
             offsets.extend(status.incarnation.map(|_| status.clock_offset_ms));
+        } else if status.is_one_way() {
+            let message = format!("{peer} calls {name}, but cannot be called back at {address}");
+            let remedy = "open the firewalls between them, or correct the address; see docs/operate/nodes.md";
+            found.push(Finding::critical(FindingKind::Unreachable, peer.as_str(), message, remedy));
         } else if status.last_seen.unwrap_or(node.started_at).plus(SILENCE_MIN_MS) <= now {
             let message = format!("a peer has been unable to reach {peer} for over a minute");
             found.push(Finding::warning(FindingKind::Unreachable, peer.as_str(), message, "check it and its network"));

@@ -39,6 +39,15 @@ pub async fn backups(node: &Node) {
     let _timed_out = timeout(DEVICE_WAIT, wait_while(|| backup::health::write_due_backups(&node.backup))).await;
 }
 
+/// Writes a file as a backup is written, and removes it. Returns whether that worked in time.
+pub async fn can_write_backups(node: &Node) -> bool {
+    let test = async {
+        let _turn = node.health.backup_test.lock().await;
+        backup::check_writable(&node.backup).await
+    };
+    timeout(DEVICE_WAIT, test).await.is_ok_and(|written| written.is_ok())
+}
+
 /// Probes the HSM. Returns its status, unless it does not respond.
 pub async fn hsm(node: &Node) -> Option<HsmStatus> {
     let status = timeout(DEVICE_WAIT, node.hsm.status()).await.ok();

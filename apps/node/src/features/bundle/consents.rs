@@ -87,7 +87,8 @@ pub fn check_gone(ctx: &BundleContext, roster: &Roster, peer: &NodeName) -> Resu
         let detail = format!("its operator has not accepted that {peer} is gone");
         return Err(Refusal::new(Reason::NodeNotAccepted).with("detail", detail));
     }
-    if ctx.peers.status(peer).reachable && !text.ends_with(EVEN_IF_ALIVE) {
+    let status = ctx.peers.status(peer);
+    if (status.reachable || status.is_one_way()) && !text.ends_with(EVEN_IF_ALIVE) {
         return Err(Refusal::new(Reason::NodeAlive)
             .with("detail", format!("{peer} is still reachable; stop it, or consent with --even-if-alive")));
     }

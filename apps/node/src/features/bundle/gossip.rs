@@ -77,6 +77,7 @@ pub(super) async fn ask(
                 Ok(Ok(Err(refusal))) if !matches!(refusal.reason, Reason::Signers | Reason::Deadline) => {
                     Reply::Refused(refusal)
                 }
+                _ if ctx.peers.status(&peer).is_one_way() => Reply::OneWay,
                 _ if is_silent(ctx, &peer) => Reply::Silent,
                 _ => Reply::Slow,
             };
@@ -111,6 +112,7 @@ async fn announce_to(
         certificate: certificate(known)?
             .map(|c| c.votes.iter().map(wire::signed_message_to_proto).collect())
             .unwrap_or_default(),
+        envelope: transfer::enclosure(ctx, known, peer)?,
         ..query.to_proto()
     };
     let response = ctx.peers.call_with_probe(peer, |mut p| async move { p.tell_bundle(request).await }).await.inspect_err(|r| {
@@ -153,7 +155,7 @@ pub async fn on_announcement(
             Ok(proof) if proof.vote.bundle == name => Source::Quorum { bundle: name, kind: query.kind },
             _ => Source::Peer,
         };
-        match transfer::receive(ctx, &from, name, source).await {
+        match transfer::receive(ctx, &from, name, source, request.envelope).await {
             // The transfer continues, and holds the lock that an answer would wait for.
             Err(loading) if loading.reason == Reason::BundleWaits => return Err(loading),
             Err(refusal) => return Ok(peer_vetoes::answer_for_twin(ctx, name, refusal).await?.into_proto()),

@@ -131,6 +131,8 @@ pub enum Reply {
     Slow,
     /// It has not answered any call for some time.
     Silent,
+    /// It calls this node, but cannot be called.
+    OneWay,
 }
 
 pub type Replies = BTreeMap<NodeName, Reply>;
@@ -148,7 +150,7 @@ impl Reply {
         match self {
             Self::Answered(answer) => answer.outcome.as_ref().err(),
             Self::Refused(refusal) => Some(refusal),
-            Self::Slow | Self::Silent => None,
+            Self::Slow | Self::Silent | Self::OneWay => None,
         }
     }
 
@@ -166,6 +168,7 @@ impl Reply {
                 format!("{}{}", refusal.reason.as_str(), sanitised.collect::<String>())
             }
             (Self::Silent, None) => "does not answer".into(),
+            (Self::OneWay, None) => "cannot be called from here, so it must collect the votes itself".into(),
             (_, None) => "is slow, or has only just stopped".into(),
         }
     }

@@ -1,7 +1,7 @@
 //! Copies a signed bundle from one node to another, in chunks.
 
 use crate::features::bundle::propose::Source;
-use crate::features::bundle::{self, BundleContext, gossip, propose};
+use crate::features::bundle::{self, BundleContext, KnownBundle, gossip, propose};
 use crate::net::links::CALL_TIMEOUT;
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -16,6 +16,9 @@ const CHUNK_BYTES: usize = 128 * 1024;
 
 /// A proposal is announced again at most this often, at up to 4 s each, so that its client gets an answer in time.
 const REPEATS_MAX: usize = 6;
+
+/// Maximum bundles offered with one heartbeat. Each has a task at the recipient, and a year of renewals fits.
+const OFFERED_MAX: usize = 64;
 
 /// The transfers in progress.
 #[derive(Default)]
@@ -39,6 +42,41 @@ pub(super) async fn announce(ctx: &Arc<BundleContext>, name: BundleName, size: u
     Ok(acks)
 }
 
+/// The pending bundles for a peer that this node cannot call. One may correct that peer's address, and only the peer
+/// can then collect everybody's votes.
+///
+/// # Errors
+/// `STORAGE`, `TAMPERED`.
+pub fn offer(ctx: &BundleContext, peer: &NodeName) -> Result<Vec<v1::TellBundleRequest>, Refusal> {
+    if !ctx.peers.status(peer).is_one_way() {
+        return Ok(Vec::new());
+    }
+    let open = bundle::all(ctx)?.into_iter().rev().filter(|known| known.state.is_open());
+    let names = open.take(OFFERED_MAX).map(|known| (known.row.bundle.version, known.row.bundle.digest.0.to_vec()));
+    Ok(names.map(|(version, digest)| v1::TellBundleRequest { version, digest, ..Default::default() }).collect())
+}
+
+/// Fetches the bundles of a peer's [`offer`] in the background. The next heartbeat repeats the offer after a failure.
+pub fn fetch_offered(ctx: &Arc<BundleContext>, from: &NodeName, offered: &[v1::TellBundleRequest]) {
+    for offer in offered.iter().take(OFFERED_MAX).filter(|_| ctx.check_not_fenced().is_ok()) {
+        let Some(digest) = Digest::from_slice(&offer.digest) else { continue };
+        let name = BundleName { version: offer.version, digest };
+        let ctx = ctx.clone();
+        let from = from.clone();
+        tokio::spawn(async move { receive(&ctx, &from, name, Source::Peer, None).await });
+    }
+}
+
+/// The signed bundle to enclose in an announcement, for a peer that may lack it and be unable to call this node.
+pub(super) fn enclosure(ctx: &BundleContext, known: &KnownBundle, peer: &NodeName) -> Result<Option<Vec<u8>>, Refusal> {
+    let may_lack = known.state.is_open() && !ctx.proposals.has_acknowledged(known.announced_state(), peer);
+    if !may_lack || !ctx.peers.status(peer).reachable {
+        return Ok(None);
+    }
+    let bytes = bundle::bytes(ctx, &known.row.bundle.digest)?;
+    Ok((bytes.len() <= CHUNK_BYTES).then_some(bytes))
+}
+
 /// Fetches, verifies and stores a bundle that a peer has announced.
 ///
 /// A large bundle or a distant peer can take longer than a call may last. The work then continues in the background,
@@ -48,6 +86,7 @@ pub(super) async fn receive(
     from: &NodeName,
     name: BundleName,
     source: Source,
+    enclosed: Option<Vec<u8>>,
 ) -> Result<(), Refusal> {
     let lock = ctx.transfers.receiving.lock().entry(from.clone()).or_default().clone();
     let ctx = ctx.clone();
@@ -56,7 +95,7 @@ pub(super) async fn receive(
         let guard = lock.lock_owned().await;
         let task = tokio::spawn(async move {
             let _guard = guard;
-            fetch_and_store(&ctx, &from, name, source).await
+            fetch_and_store(&ctx, &from, name, source, enclosed).await
         });
         task.await.map_err(|_| Refusal::from(Reason::Bug))?
     };
@@ -69,11 +108,15 @@ async fn fetch_and_store(
     from: &NodeName,
     name: BundleName,
     source: Source,
+    enclosed: Option<Vec<u8>>,
 ) -> Result<(), Refusal> {
     if bundle::find(ctx, name)?.is_some() {
         return Ok(());
     }
-    let bytes = fetch(ctx, from, name.digest).await?;
+    let bytes = match enclosed {
+        Some(bytes) => bytes,
+        None => fetch(ctx, from, name.digest).await?,
+    };
     match propose::store(ctx, &bytes, source).await {
         // The bundle may follow one that this node does not know yet, which may also raise the size limit. Or it is one
         // of two bundles with the same version (a fork), and a quorum has already activated one of them.

@@ -91,14 +91,14 @@ impl Peers {
             biased;
             outcome = tokio::time::timeout(left, call) => outcome,
             () = hung => {
-                self.update_status(peer, |s| s.reachable = false);
+                self.update_status(peer, |s| s.record_call(false));
                 return Err(unreachable());
             }
         };
         let caller_deadline_first = left < call_timeout();
         match outcome {
             Ok(Ok(response)) => {
-                self.update_status(peer, |s| s.reachable = true);
+                self.update_status(peer, |s| s.record_call(true));
                 self.record_response(peer, sent_at);
                 Ok(response.into_inner())
             }
@@ -110,7 +110,7 @@ impl Peers {
                 }
                 let has_error_info = tonic_types::StatusExt::get_details_error_info(&status).is_some();
                 self.update_status(peer, |s| {
-                    s.reachable = has_error_info && Delay::reported_by(&refusal) != Delay::Hung
+                    s.record_call(has_error_info && Delay::reported_by(&refusal) != Delay::Hung)
                 });
                 if has_error_info {
                     self.record_response(peer, sent_at);
@@ -119,7 +119,7 @@ impl Peers {
             }
             Err(_) if caller_deadline_first => Err(Reason::Deadline.into()),
             Err(_) => {
-                self.update_status(peer, |s| s.reachable = false);
+                self.update_status(peer, |s| s.record_call(false));
                 Err(unreachable())
             }
         }
