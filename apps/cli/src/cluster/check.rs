@@ -23,7 +23,6 @@ pub struct Check {
 }
 
 impl Check {
-    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
         let client = profile.client()?;
         let wait = Duration::from_secs(u64::from(self.wait));
