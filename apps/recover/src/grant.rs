@@ -81,8 +81,9 @@ impl Grant {
         let mut lines: Vec<_> = faults.iter().map(|fault| format!("FAILED {fault}")).collect();
         lines.push(format!("{out} decrypts {} files of {node}", files.len()));
         let json = json!({ "ok": faults.is_empty(), "node": node, "files": files, "faults": faults });
-        let restore = NextStep::new(Actor::Operator(node), "restore the backups on the node's machine")
-            .command(format!("tallyd --config node.toml --restore {out}"));
+        let action = "restore the backups on the node's machine; with the package, use `tallyd-admin --restore`";
+        let restore =
+            NextStep::new(Actor::Operator(node), action).command(format!("tallyd --config node.toml --restore {out}"));
         Ok(CommandOutput { success: faults.is_empty(), text: lines.join("\n"), json }.next_steps(&[restore]))
     }
 }

@@ -175,7 +175,7 @@ fn promote_next_key(tls_identity: &TlsIdentity, hash: &str) -> anyhow::Result<Op
 }
 
 /// Verifies the chain with the verifiers that nodes use: as a TLS client and, for a node, also as a TLS server.
-fn verify_chain(tls_identity: &TlsIdentity, chain: &CertChain, authorities: &CertChain) -> anyhow::Result<()> {
+pub fn verify_chain(tls_identity: &TlsIdentity, chain: &CertChain, authorities: &CertChain) -> anyhow::Result<()> {
     let uri = tls_identity.subject.uri(&tls_identity.cluster);
     anyhow::ensure!(
         chain.first_details.uris == [uri.as_str()],

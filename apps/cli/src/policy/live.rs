@@ -6,6 +6,7 @@
 
 use super::known::is_pending;
 use crate::freeze::delivery_lines;
+use crate::setup::join::peer_tallyd_command;
 use serde_json::json;
 use std::path::Path;
 use tally_cli_support::bundle::read;
@@ -111,7 +112,7 @@ fn missing_vote_steps<'a>(version: u64, waits_for: impl Iterator<Item = &'a str>
     // If several nodes are silent, the likely cause is the node that was called, or a cluster that has just started.
     if let [node] = silent.as_slice() {
         let declare = NextStep::new(Actor::OtherOperators, format!("only if {node} is lost, declare it gone"));
-        steps.push(declare.command(format!("tallyd --config node.toml --accept-node {node}=none")));
+        steps.push(declare.command(peer_tallyd_command(&format!("--accept-node {node}=none"))));
     }
     let check = NextStep::new(Actor::Admin, "the nodes keep voting automatically; to check the result, run");
     steps.push(check.command(format!("tally policy activate {version}")));

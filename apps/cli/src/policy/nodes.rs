@@ -3,9 +3,12 @@
 //! A node is a name in the roster. A machine is the installation, with its own identity key, that currently has that
 //! name. Replacing a node gives the name to a new machine.
 
+pub(super) mod operator;
+
 use super::fetch::{Fetch, is_untouched_draft};
 use super::{diff, steps};
 use crate::enrolment::{Enrolment, Entry};
+use crate::setup::join::peer_tallyd_command;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -32,6 +35,9 @@ pub struct Nodes {
     ///
     /// A file with the same name and identity key updates the node's address and role. If its TLS key is new, the
     /// roster lists that key as the node's second TLS key, next to the current one.
+    ///
+    /// If the file of a new machine has its operator's client, that client replaces the former machine's. This change
+    /// is time-locked, so sign the draft with `tally policy sign --split`.
     #[arg(value_name = "ENROLMENT_FILES", required_unless_present_any = ["remove", "drop_old_tls_key", "voting"])]
     cards: Vec<PathBuf>,
     /// Remove this node permanently. May be repeated.
@@ -79,7 +85,7 @@ impl Nodes {
             None if is_untouched_draft(&self.dir, &files, old.version()) => old.version(),
             None => old.version().saturating_add(1),
         };
-        let files = edit_files(files, version, &self.nodes(old.roster())?, voting, &self.key_lost)
+        let mut files = edit_files(files, version, &self.nodes(old.roster())?, voting, &self.key_lost)
             .map_err(|e| nothing_written_error(&e))?;
         let new = bundle::load(&self.dir, &files).map_err(|e| nothing_written_error(&e))?;
         new.check_admins_can_sign(Some(&old)).map_err(|e| nothing_written_error(&e))?;
@@ -102,6 +108,11 @@ impl Nodes {
             Ok(_) => diff::describe(&old, &new),
         };
         lines.extend(new.admins_need_every_console().then(|| field("warning", ADMINS_NEED_EVERY_CONSOLE)));
+
+        let clients = operator::enrol(&mut files, old.roster(), &self.cards).map_err(|e| nothing_written_error(&e))?;
+        bundle::load(&self.dir, &files).map_err(|e| nothing_written_error(&e))?;
+        lines.extend(clients.iter().flat_map(Entry::lines));
+
         if self.dry_run {
             lines.push("dry run: nothing was written".into());
         } else {
@@ -109,7 +120,10 @@ impl Nodes {
             lines.push(format!("wrote version {version}"));
         }
         let json = json!({ "written": !self.dry_run, "version": version, "diff": diff });
-        let sign = steps::sign("sign the bundle", &self.dir, self.rebuild, &format!("{version}.bundle"));
+        let sign = match clients.is_empty() || self.rebuild {
+            true => steps::sign("sign the bundle", &self.dir, self.rebuild, &format!("{version}.bundle")),
+            false => steps::sign_node_and_client(&self.dir),
+        };
         Ok(CommandOutput::success(lines.join("\n"), json).next_steps((!self.dry_run).then_some(sign)))
     }
 
@@ -186,9 +200,7 @@ pub(super) fn plan(before: &Roster, after: &Roster, change: &RosterChange) -> (V
     let quorum = quorum_without(before, &change.removed);
     let consents: Vec<_> = consents(before, after).iter().map(ToString::to_string).collect();
     let mut lines = vec![field("votes", format!("{} of {}", quorum.votes(), join_names(quorum.voters())))];
-    lines.extend(
-        consents.iter().map(|consent| field("their operators", format!("tallyd --config node.toml {consent}"))),
-    );
+    lines.extend(consents.iter().map(|consent| field("their operators", peer_tallyd_command(consent))));
     if !change.added.is_empty() {
         let new = join_names(&change.added);
         lines.push(field(

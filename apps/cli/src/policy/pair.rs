@@ -1,6 +1,7 @@
 //! Describes and proposes the two bundles of a split draft. The first has the draft's restrictive changes, and takes
 //! effect immediately. The second is the whole draft, and is time-locked.
 
+use super::nodes::operator;
 use super::{diff, live};
 use serde_json::{Value, json};
 use std::path::Path;
@@ -24,7 +25,7 @@ pub(super) struct Plan {
 
 impl Plan {
     pub(super) fn new(active: BundleSource<'_>, draft: BundleSource<'_>) -> Self {
-        let split = split(active, draft);
+        let split = operator::split(active, draft).unwrap_or_else(|| split(active, draft));
         let first = split.pair.as_ref().map(|pair| &pair.first);
         Self {
             immediate: first.map(|first| changes(active.bundle, first)).unwrap_or_default(),

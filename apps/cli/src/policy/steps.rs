@@ -1,7 +1,8 @@
 //! The next steps of a bundle, from its directory to its activation.
 
 use super::fetch;
-use std::path::Path;
+use super::nodes::operator::is_client_of;
+use std::path::{Path, PathBuf};
 use tally_client::ProposalInfo;
 use tally_domain::next_step::{Actor, NextStep, shell_quote};
 use tally_policy::{SignedBundle, read_roster};
@@ -17,9 +18,20 @@ fn sign_command(dir: &Path, previous: Option<&Path>, out: &Path) -> String {
 
 /// The first signature of the bundle in `dir`.
 pub fn sign(action: &str, dir: &Path, is_first_bundle: bool, out: &str) -> NextStep {
-    let active = Some(fetch::signed_path(dir)).filter(|file| file.exists()).unwrap_or_else(|| "ACTIVE_BUNDLE".into());
+    let active = active_bundle(dir);
     let previous = (!is_first_bundle).then_some(active.as_path());
     NextStep::new(Actor::Admin, action).command(sign_command(dir, previous, out.as_ref()))
+}
+
+/// The first signature of a draft that brings in a new machine and its operator's client.
+pub fn sign_node_and_client(dir: &Path) -> NextStep {
+    let command = sign_command(dir, Some(&active_bundle(dir)), "client.bundle".as_ref());
+    NextStep::new(Actor::Admin, "sign one bundle for the node, and a time-locked one for its operator's client")
+        .command(format!("{command} --split node.bundle"))
+}
+
+fn active_bundle(dir: &Path) -> PathBuf {
+    Some(fetch::signed_path(dir)).filter(|file| file.exists()).unwrap_or_else(|| "ACTIVE_BUNDLE".into())
 }
 
 /// The step after an admin has signed the bundle in `dir` into `out`. `is_complete` means that enough admins have.
@@ -63,5 +75,10 @@ pub fn after_proposal(proposal: &ProposalInfo, signed: &SignedBundle, file: &Pat
     let names: Vec<_> = new.map(|node| node.name.clone()).filter(|name| !proposal.voted_by.contains(name)).collect();
     let action = "get the active bundle's digest from the other operators, and join on the new machine";
     let join = format!("tally node join NODE_DIR {} {JOIN_OPTIONS}", shell_quote(file));
+    if names.iter().any(|name| roster.clients.iter().any(|client| is_client_of(name, client))) {
+        let action = "have another operator read you the output of `tally cluster fingerprint`, and join";
+        let join = format!("tally cluster join {} NODE_DIR --certs CERTS_DIR", shell_quote(file));
+        return Some(NextStep::new(Actor::Operators(names), action).command(join));
+    }
     (!names.is_empty()).then(|| NextStep::new(Actor::Operators(names), action).command(join))
 }

@@ -8,7 +8,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::Command;
 use tally_cli_support::output::{CommandOutput, Printer, UsageError};
-use tally_cli_support::programs;
+use tally_cli_support::{profile, programs};
 use tally_domain::next_step::{Actor, NextStep, is_packaged, start_command, tallyd_command};
 
 /// `tally node join`
@@ -43,14 +43,7 @@ impl Join {
             command.arg("--config").arg(&node.config);
             command
         };
-        let cannot_run = || format!("cannot run {}", program.display());
-        let checked = tallyd().arg("--check-config").output().with_context(cannot_run)?;
-        ensure!(
-            checked.status.success(),
-            "{}\nCorrect this, and run the same command again",
-            String::from_utf8_lossy(&checked.stderr).trim()
-        );
-        let report = String::from_utf8_lossy(&checked.stdout).trim().to_owned();
+        let report = run_step(tallyd().arg("--check-config"))?;
         if !self.start {
             let output = output.with_part("config_valid", CommandOutput::success(report, json!(true)));
             return Ok(output.next_steps(steps_after_pinning(&node)));
@@ -62,19 +55,31 @@ impl Join {
         }
         let steps: Vec<_> = steps_after_start(&node).iter().map(ToString::to_string).collect();
         Printer::new(false).note(&format!("the configuration is valid; starting {}\n{}", node.name, steps.join("\n")));
-        Err(tallyd().exec()).with_context(cannot_run)
+        Err(tallyd().exec()).with_context(|| format!("cannot run {}", program.display()))
     }
+}
+
+/// Runs a program as one step of joining, and returns what it prints.
+pub fn run_step(command: &mut Command) -> anyhow::Result<String> {
+    let output = command.output().with_context(|| format!("cannot run {}", command.get_program().display()))?;
+    ensure!(
+        output.status.success(),
+        "{}\nCorrect this, and run the same command again",
+        String::from_utf8_lossy(&output.stderr).trim()
+    );
+    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}
+
+/// A maintenance command for another person's node. If this machine has the package, theirs probably has it too.
+pub fn peer_tallyd_command(arguments: &str) -> String {
+    let program = if profile::has_package() { "tallyd-admin" } else { "tallyd --config node.toml" };
+    format!("{program} {arguments}")
 }
 
 /// The steps for a node that has its certificate and its first bundle.
 pub fn steps_after_pinning(node: &Pinned) -> Vec<NextStep> {
     let operator = |action: &str| NextStep::new(Actor::Operator(node.name.clone()), action);
     let mut steps = Vec::new();
-    if is_packaged(&node.config) {
-        let step =
-            operator("give the node's data to the service's user").command("chown -R tally: /var/lib/tigertally");
-        steps.push(step.command(tallyd_command(&node.config, "--check-config")));
-    }
     if node.has_backups {
         let request = tallyd_command(&node.config, "--restore-request request.pem");
         steps.push(operator("do not start the node yet; request the restore of its backups").command(request));
@@ -93,6 +98,6 @@ fn steps_after_start(node: &Pinned) -> Vec<NextStep> {
     }
     let repair =
         NextStep::new(Actor::OtherOperators, "if a former machine of this node held shares, allow their repair")
-            .command(format!("tallyd --config node.toml --accept-repair '*' {}", node.name));
+            .command(peer_tallyd_command(&format!("--accept-repair '*' {}", node.name)));
     vec![status("wait until no node is SYNCING"), repair]
 }

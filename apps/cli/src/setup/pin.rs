@@ -5,7 +5,7 @@ use crate::cert::holder::{CONFIG, ENROLMENT_FILE, NodeToml, read_settings};
 use crate::enrolment::{Enrolment, Entry};
 use anyhow::Context as _;
 use serde_json::json;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use tally_backup_dir::BackupDir;
 use tally_cli_support::bundle::read;
 use tally_cli_support::clock;
@@ -13,7 +13,7 @@ use tally_cli_support::output::{CommandOutput, UsageError};
 use tally_cli_support::{disk, input};
 use tally_domain::roster::Roster;
 use tally_domain::{Digest, NodeName};
-use tally_policy::Trust;
+use tally_policy::{Bundle, SignedBundle, Trust};
 
 const BUNDLE: &str = "pinned.bundle";
 
@@ -48,9 +48,8 @@ impl Pin {
 
     /// Verifies the bundle, and adds it to the configuration unless it is already there.
     pub fn pin(&self) -> anyhow::Result<(CommandOutput, Pinned)> {
-        let file = self.dir.join(CONFIG);
         let bundle_path = self.bundle.display();
-        let config: NodeToml = read_settings(&file)?;
+        let config: NodeToml = read_settings(&self.dir.join(CONFIG))?;
         let signed = read::load(&self.bundle)?.signed;
         let signed = signed.ok_or_else(|| {
             UsageError(format!("{bundle_path} is a directory; pass the signed bundle written by `tally policy sign`"))
@@ -66,29 +65,36 @@ impl Pin {
             );
             return Err(UsageError(message).into());
         }
-        let pinned = format!("sha256:{}", self.digest);
-        match config.policy {
-            Some(policy) if policy.get("pinned").and_then(toml::Value::as_str) == Some(&pinned) => {}
-            Some(_) => {
-                let advice = "a node that has run must keep its first bundle; if this node has never run, remove the \
-                     [policy] section";
-                return Err(UsageError(format!("{} pins another bundle: {advice}", file.display())).into());
-            }
-            None => {
-                disk::replace(&self.dir.join(BUNDLE), signed.to_bytes())?;
-                let text = input::text(&file)?;
-                disk::replace(&file, format!("{text}\n[policy]\npinned = \"{pinned}\"\nbundle = \"{BUNDLE}\"\n"))?;
-            }
-        }
-        let name = config.name;
-        let version = bundle.version();
-        let is_new_cluster = bundle.roster().earlier.is_empty();
-        let backups = config.recovery.and_then(|section| BackupDir::at(&self.dir.join(section.backup_dir)).list().ok());
-        let has_backups = !is_new_cluster && backups.is_some_and(|files| !files.is_empty());
-        let text = format!("{name} will start with bundle version {version}, {pinned}");
-        let output = CommandOutput::success(text, json!({ "config": file, "pinned": pinned, "version": version }));
-        Ok((output, Pinned { name, config: file, is_new_cluster, has_backups }))
+        write(&self.dir, &signed, &bundle)
     }
+}
+
+/// Adds a verified bundle to the node's configuration. Fails without writing if another one is pinned.
+pub fn write(dir: &Path, signed: &SignedBundle, bundle: &Bundle) -> anyhow::Result<(CommandOutput, Pinned)> {
+    let file = dir.join(CONFIG);
+    let config: NodeToml = read_settings(&file)?;
+    let pinned = format!("sha256:{}", signed.digest());
+    match config.policy {
+        Some(policy) if policy.get("pinned").and_then(toml::Value::as_str) == Some(&pinned) => {}
+        Some(_) => {
+            let advice = "a node that has run must keep its first bundle; if this node has never run, remove the \
+                     [policy] section";
+            return Err(UsageError(format!("{} pins another bundle: {advice}", file.display())).into());
+        }
+        None => {
+            disk::replace(&dir.join(BUNDLE), signed.to_bytes())?;
+            let text = input::text(&file)?;
+            disk::replace(&file, format!("{text}\n[policy]\npinned = \"{pinned}\"\nbundle = \"{BUNDLE}\"\n"))?;
+        }
+    }
+    let name = config.name;
+    let version = bundle.version();
+    let is_new_cluster = bundle.roster().earlier.is_empty();
+    let backups = config.recovery.and_then(|section| BackupDir::at(&dir.join(section.backup_dir)).list().ok());
+    let has_backups = !is_new_cluster && backups.is_some_and(|files| !files.is_empty());
+    let text = format!("{name} will start with bundle version {version}, {pinned}");
+    let output = CommandOutput::success(text, json!({ "config": file, "pinned": pinned, "version": version }));
+    Ok((output, Pinned { name, config: file, is_new_cluster, has_backups }))
 }
 
 fn lists_node(roster: &Roster, enrolment: &Enrolment) -> bool {

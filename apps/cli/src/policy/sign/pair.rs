@@ -53,7 +53,13 @@ impl Sign {
             write(first_out, &first.to_bytes())?;
             write(out, &second.to_bytes())?;
         }
-        let (changes, changes_json) = diff::describe(&active.bundle, &draft.bundle);
+        // Nodes refuse a change of nodes together with any other, so such a draft has no description as a whole.
+        let changes_nodes = between.roster().nodes != active.bundle.roster().nodes;
+        let (mut changes, changes_json) =
+            diff::describe(&active.bundle, if changes_nodes { &between } else { &draft.bundle });
+        if changes_nodes {
+            changes.extend(diff::describe(&between, &draft.bundle).0);
+        }
         let mut lines = vec!["the draft is split into two bundles, which together make these changes:".to_owned()];
         lines.extend(changes.into_iter().skip(1));
         lines.push("the first bundle takes effect immediately, and supersedes any pending bundle".into());
