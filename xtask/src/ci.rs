@@ -67,7 +67,8 @@ pub fn plan(root: &Path) -> anyhow::Result<Vec<Part>> {
         };
         parts.push(Part { kind, name: name.clone(), recorded: Duration::from_mins(group.minutes) });
     }
-    for part in long::PARTS {
+    // A machine of continuous integration may forbid containers.
+    for part in long::PARTS.iter().filter(|part| part.name != long::SYSTEMD) {
         let recorded = Duration::from_mins(part.minutes);
         parts.push(Part { kind: Kind::LongRun, name: part.name.to_owned(), recorded });
     }

@@ -40,6 +40,9 @@ const FUZZ_TIME_PER_TARGET: Duration = Duration::from_secs(15);
 /// Each part of the long run `fuzz` needs the whole instrumented build, so more parts would save little time.
 const FUZZ_PARTS: usize = 3;
 
+/// The run that boots containers. It needs root, and a machine that lets it create namespaces and control groups.
+pub(crate) const SYSTEMD: &str = "systemd";
+
 /// A long run, or a part of one. `docs/internals/testing.md` describes each.
 pub(crate) struct Part {
     /// The name of the run. A part adds a slash and its own name.
@@ -85,6 +88,7 @@ pub(crate) const PARTS: &[Part] = &[
     Part { name: "replicas/histories", minutes: 13, run: replica_histories },
     Part { name: "replicas/known-faults", minutes: 5, run: replica_known_faults },
     Part { name: "restrictive", minutes: 16, run: restrictive },
+    Part { name: SYSTEMD, minutes: 15, run: systemd },
     Part { name: "reproducible", minutes: 150, run: reproducible },
     Part { name: "speed", minutes: 150, run: speed::run },
     Part { name: "bare", minutes: 75, run: bare },
@@ -261,6 +265,13 @@ fn fuzz_part(root: &Path, index: usize) -> anyhow::Result<()> {
 
 fn reproducible(root: &Path) -> anyhow::Result<()> {
     run_step(root, "two builds", Command::new("python3").arg(root.join("deploy/reproduce.py")))
+}
+
+fn systemd(root: &Path) -> anyhow::Result<()> {
+    build::run(root, build::TESTS)?;
+    let mut script = Command::new("python3");
+    script.args(["-B", "clients/test/install_systemd.py"]).arg(target_dir(root).join("debug"));
+    execute(root, &mut script)
 }
 
 fn bare(root: &Path) -> anyhow::Result<()> {

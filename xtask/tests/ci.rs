@@ -138,6 +138,7 @@ fn ci_runs_the_linters_then_the_touched_groups_then_the_rest_in_rotation_while_t
 
     let mut waiting = startable(Duration::ZERO).split_off(2);
     assert!(waiting.contains(&"make test GROUP=one".into()) && waiting.contains(&"make long RUN=storm".into()));
+    assert!(!waiting.contains(&"make long RUN=systemd".into()), "it needs containers");
     for _ in xtask::ci::plan(root).unwrap() {
         git(root, "commit --allow-empty -m next");
         let mut first = startable(Duration::ZERO);
