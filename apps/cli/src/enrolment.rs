@@ -1,6 +1,9 @@
 //! Enrolment files (`card.toml`), which the owner of a node or client sends to the admins for the roster. Each is a
 //! `roster.toml` with one entry and no secrets. It is unsigned, so the admins must confirm its keys with its owner.
 
+pub mod card;
+
+pub use card::{Applicant, Card};
 use serde_json::{Value, json};
 use std::path::Path;
 use tally_cli_support::input;
@@ -8,6 +11,11 @@ use tally_cli_support::output::{UsageError, field};
 use tally_domain::ClusterId;
 use tally_domain::quorum::NodeAssignment;
 use tally_domain::roster::{RosterClient, RosterNode};
+
+/// The group of the client on a node's machine.
+pub const OPERATOR_GROUP: &str = "node-operators";
+/// The group of an admin's client.
+pub const ADMIN_GROUP: &str = "policy-admins";
 
 /// An enrolment file: one entry for the roster of a cluster.
 pub struct Enrolment {
@@ -24,11 +32,14 @@ pub enum Entry {
 impl Enrolment {
     /// Reads an enrolment file.
     pub fn read(path: &Path) -> anyhow::Result<Self> {
+        Self::parse(&input::text(path)?, path)
+    }
+
+    fn parse(text: &str, path: &Path) -> anyhow::Result<Self> {
         let invalid = |why: &str| UsageError(format!("{} is not a valid enrolment file: {why}", path.display()));
-        let text = input::text(path)?;
         let roster =
-            tally_policy::read_roster(&text).map_err(|e| invalid(e.to_string().trim_start_matches("roster.toml:")))?;
-        let tables: toml::Table = toml::from_str(&text).unwrap_or_default();
+            tally_policy::read_roster(text).map_err(|e| invalid(e.to_string().trim_start_matches("roster.toml:")))?;
+        let tables: toml::Table = toml::from_str(text).unwrap_or_default();
         let entry = match (roster.nodes.as_slice(), roster.clients.as_slice(), tables.len()) {
             ([node], [], 2) if node.next_tls_spki_sha256.is_none() => Entry::Node(node.clone()),
             ([], [client], 2) if !client.groups.is_empty() => {

@@ -1,20 +1,32 @@
-//! `tally node init` and `tally client init`: create the keys and configuration of a new node or client. They run on
-//! the machine that will use the keys.
+//! `tally node init`, `tally admin init` and `tally client init`: create keys and configuration on the machine that
+//! will use them. Each writes the enrolment file last, which marks the directory as complete.
 
+pub mod admin;
 pub mod client;
-mod join;
+mod hsm_access;
+pub mod join;
 pub mod node;
-mod pin;
+pub mod packaged;
+pub mod pin;
 mod recovery;
+mod repeat;
 
 use crate::cert;
-use crate::cert::holder::{ENROLMENT_FILE, TlsIdentity};
-use crate::enrolment::Enrolment;
+use crate::cert::holder::ENROLMENT_FILE;
+use crate::enrolment::card::Attachment;
+use crate::enrolment::{Enrolment, Entry};
 use serde_json::json;
-use std::path::Path;
-use tally_cli_support::disk;
+use std::path::{Path, PathBuf};
+use tally_cli_support::authority::CertSubject;
+use tally_cli_support::disk::{self, Mode};
+use tally_cli_support::input;
 use tally_cli_support::output::{CommandOutput, field};
-use tally_cli_support::pem;
+use tally_domain::next_step::{Actor, NextStep, shell_quote};
+
+pub const ADMIN_KEY: &str = "admin.key";
+pub const ADMIN_PUBLIC_KEY: &str = "admin.key.pub";
+/// The directory of the operator's client, within the node's.
+pub const OPERATOR_DIR: &str = "client";
 
 /// `host:port`
 #[derive(Debug, Clone)]
@@ -52,22 +64,70 @@ impl std::fmt::Display for Address {
     }
 }
 
-/// Fails if the directory contains one of these files. Other files, such as the PIN file, are allowed.
-fn must_be_unused(dir: &Path, files: &[&str]) -> anyhow::Result<()> {
-    use cert::holder::{CONFIG, PROFILE};
-    files.iter().chain(&[CONFIG, PROFILE, ENROLMENT_FILE]).try_for_each(|name| disk::must_be_new(&dir.join(name)))?;
-    Ok(())
+/// Writes a public file, unless an interrupted run has left the same one.
+fn create_once(file: &Path, text: &str) -> anyhow::Result<()> {
+    if input::text(file).is_ok_and(|existing| existing == text) {
+        Ok(())
+    } else {
+        disk::create(file, text, Mode::Public)
+    }
 }
 
-/// Writes the first certificate request. Call this after writing the enrolment file.
-fn write_first_csr(dir: &Path) -> anyhow::Result<CommandOutput> {
-    let tls_identity = TlsIdentity::open(dir)?;
-    tls_identity.write_csr(&pem::read_key(&tls_identity.tls.key)?)
+fn request_file(dir: &Path, entry: &Entry) -> PathBuf {
+    dir.join(if matches!(entry, Entry::Node(_)) { "node.csr" } else { "client.csr" })
 }
 
-fn write_enrolment(dir: &Path, enrolment: &Enrolment) -> anyhow::Result<CommandOutput> {
+/// Writes the enrolment file. An existing request file is kept, because it may belong to a renewal.
+fn write_enrolment(
+    dir: &Path,
+    enrolment: &Enrolment,
+    subject: &CertSubject,
+    key: &rcgen::KeyPair,
+) -> anyhow::Result<()> {
+    let csr = subject.params(&enrolment.cluster)?.serialize_request(key)?.pem()?;
+    let request = request_file(dir, &enrolment.entry);
+    if !request.exists() {
+        disk::create(&request, &csr, Mode::Public)?;
+    }
+
+    let optional = |file: PathBuf| file.exists().then(|| input::text(&file)).transpose();
+    let (admin_key, operator) = match enrolment.entry {
+        Entry::Node(_) => (None, optional(dir.join(OPERATOR_DIR).join(ENROLMENT_FILE))?),
+        Entry::Client(_) => (optional(dir.join(ADMIN_PUBLIC_KEY))?.map(|key| key.trim().to_owned()), None),
+    };
+    let attachment = Attachment { version: env!("CARGO_PKG_VERSION").into(), csr, admin_key, operator };
+    disk::replace(&dir.join(ENROLMENT_FILE), format!("{}\n{}", enrolment.text(), attachment.text()?))
+}
+
+/// Describes a complete directory. It reads no private key, because a TPM may have sealed that.
+fn report(dir: &Path, changed: bool) -> anyhow::Result<CommandOutput> {
     let file = dir.join(ENROLMENT_FILE);
-    disk::replace(&file, enrolment.text())?;
-    let text = format!("{}\n{}", enrolment.entry.lines().join("\n"), field("enrolment file", file.display()));
-    Ok(CommandOutput::success(text, json!({ "card_file": file, "card": enrolment.entry.to_json() })))
+    let entry = Enrolment::read(&file)?.entry;
+    let request = request_file(dir, &entry);
+    let tls_key = match &entry {
+        Entry::Node(node) => Some(&node.tls_spki_sha256),
+        Entry::Client(client) => client.tls_spki_sha256.first(),
+    };
+
+    let mut lines = entry.lines();
+    lines.extend([field("enrolment file", file.display()), field("request", request.display())]);
+    lines.push(field("changed", if changed { "yes" } else { "no, it was already set up" }));
+    let json = json!({
+        "card_file": file, "card": entry.to_json(), "request": request, "tls_spki_sha256": tls_key, "changed": changed,
+    });
+    Ok(CommandOutput::success(lines.join("\n"), json))
+}
+
+/// The steps from an enrolment file to a new cluster.
+fn later_rounds(dir: &Path) -> Vec<NextStep> {
+    vec![
+        NextStep::new(Actor::You, "to end round 1, give the enrolment file to the coordinator"),
+        NextStep::new(
+            Actor::Authority,
+            "in round 2, issue the certificates for the coordinator's `tally cluster create`",
+        )
+        .command("tally cert issue --authority CA_DIR --new-authority CLUSTER --out CERTS_DIR --enrolments CARDS_DIR"),
+        NextStep::new(Actor::You, "in round 3, join with the file that the admins have signed")
+            .command(format!("tally cluster join CLUSTER_FILE {}", shell_quote(dir))),
+    ]
 }

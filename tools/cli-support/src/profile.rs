@@ -7,6 +7,9 @@ use tally_client::{Client, ClientError, Profile};
 /// The path of the profile that `tally dev init` writes, relative to the cluster's directory.
 pub const DEFAULT: &str = "client/profile.toml";
 
+/// The operator's profile on a node's machine. Only root can see it.
+const PACKAGED: &str = "/etc/tigertally/client/profile.toml";
+
 /// The file with a client's TLS key, next to its profile.
 pub const TLS_KEY: &str = "client.key";
 
@@ -16,7 +19,7 @@ pub const INTENT_KEY: &str = "intent.key";
 /// `--profile FILE`.
 #[derive(Debug, clap::Args)]
 pub struct ProfileArg {
-    /// The client profile, with the endpoints and keys to use. Defaults to ./client/profile.toml, if it exists.
+    /// The client profile, with its endpoints and keys. Defaults to client/profile.toml, here or in /etc/tigertally.
     #[arg(long, global = true, env = "TALLY_PROFILE", value_name = "FILE")]
     profile: Option<PathBuf>,
 }
@@ -32,6 +35,11 @@ impl ProfileArg {
         match &self.profile {
             Some(path) => Ok(path),
             None if Path::new(DEFAULT).exists() => Ok(Path::new(DEFAULT)),
+            None if Path::new(PACKAGED).exists() => Ok(Path::new(PACKAGED)),
+            None if has_package() => Err(UsageError(format!(
+                "no profile: give --profile FILE or set TALLY_PROFILE; on a node's machine, root uses {PACKAGED}, \
+                 which `tally node init --tenant TENANT` makes"
+            ))),
             None => Err(UsageError(
                 "no profile: give --profile FILE or set TALLY_PROFILE; \
                  `tally dev init --dir D` makes one at D/client/profile.toml"
@@ -39,6 +47,11 @@ impl ProfileArg {
             )),
         }
     }
+}
+
+/// Whether the Debian package is installed.
+pub fn has_package() -> bool {
+    Path::new("/usr/sbin/tallyd-admin").exists()
 }
 
 /// Creates a client from the profile at `path`.

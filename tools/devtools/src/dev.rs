@@ -19,7 +19,7 @@ pub(crate) mod replace;
 pub(crate) mod samples;
 mod server;
 mod shop;
-pub(crate) mod softhsm;
+pub mod softhsm;
 pub(crate) mod up;
 
 use std::path::PathBuf;

@@ -18,7 +18,7 @@ pub struct RecoveryArgs {
     ///
     /// `tally-recover keygen` prints the ID, and writes it into each custodian's file.
     #[arg(long, value_name = "ID", requires = "backup_dir", value_parser = key_id)]
-    recovery_key_id: Option<Digest>,
+    pub recovery_key_id: Option<Digest>,
     /// The recovery key's public file, as written by `tally-recover keygen`. It is copied into the node's directory.
     ///
     /// Defaults to the copy that the node's former machine has left in the backup directory.
@@ -57,8 +57,8 @@ impl RecoveryArgs {
         let data_device = data_dir.ancestors().find_map(|dir| dir.metadata().ok())?.dev();
         (backup_dir.metadata().ok()?.dev() == data_device).then(|| {
             format!(
-                "{} is on the same file system as the data directory, so `tally node join` will refuse it: mount \
-                 another volume there, or change `backup_dir` in node.toml",
+                "{} is on the same file system as the data directory, so the node will refuse it: mount \
+                 another volume there, and repeat this command",
                 backup_dir.display()
             )
         })

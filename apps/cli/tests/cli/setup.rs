@@ -52,7 +52,9 @@ fn key_files_are_owner_only_and_never_overwritten() {
     let mode = |name| world.path(name).metadata().unwrap().permissions().mode() & 0o777;
     assert_eq!((keys.map(mode), mode("ca"), mode("ops/card.toml")), ([0o400; 5], 0o700, 0o644));
     let before = keys.map(|key| world.text(key));
-    SETUP_COMMANDS.iter().for_each(|line| world.assert_usage_error(line, "never overwritten"));
+    for line in SETUP_COMMANDS {
+        world.assert_usage_error(&line.replace("prod", "other"), "never overwritten");
+    }
     world.assert_usage_error(&format!("{SIGN} --client ops --out ca/ca.key"), "never overwritten");
     std::os::unix::fs::symlink("nowhere", world.path("link")).unwrap();
     world.assert_usage_error("keyfile new link", "never overwritten");
