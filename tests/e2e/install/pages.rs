@@ -1,4 +1,4 @@
-//! Runs the `sh` blocks of the installation page, destroys a node, and runs those of the runbook that replaces it.
+//! Runs the `sh` blocks that install a cluster without the package, destroys a node, and runs those that replace it.
 //!
 //! A block that begins with `# Shown for A. Repeat for B and C.` runs once for each name. The test substitutes paths,
 //! addresses, and the values that people read to each other. Unless `TALLY_FULL_PROCEDURES` is set, it saves minutes by
@@ -14,8 +14,7 @@ use std::process::{Command, Stdio};
 use tally_hsm_adapter::testing::SoftHsmToken;
 use tally_node::timings::TEST_TIMINGS;
 
-const INSTALL: &str = include_str!("../../../docs/operate/install.md");
-const REPLACE: &str = include_str!("../../../docs/runbooks/replace-node.md");
+const PAGE: &str = include_str!("../../../docs/reference/setup-commands.md");
 const NODES: [&str; 3] = ["node-1", "node-2", "node-3"];
 const CARD: &str = "4111111111111111";
 
@@ -137,8 +136,8 @@ impl Reader {
             "--restore-request" => ("REQUEST_ID", "request "),
             "node init" => ("node-3=IDENTITY,TLS_SPKI_SHA256", "--accept-node "),
             "policy enrol" => {
-                self.site.edit("policy/policy.cedar", |text| text + blocks(INSTALL, "cedar")[0]);
-                return self.site.edit("policy/assets.toml", |text| text + blocks(INSTALL, "toml")[0]);
+                self.site.edit("policy/policy.cedar", |text| text + blocks(PAGE, "cedar")[0]);
+                return self.site.edit("policy/assets.toml", |text| text + blocks(PAGE, "toml")[0]);
             }
             "key create" | "key refresh" | "drill" => return self.wait_for_backups(),
             _ => return,
@@ -203,8 +202,9 @@ fn is_synced_with(node: &Value, count: usize) -> bool {
 #[test]
 fn the_pages_own_commands_install_a_cluster_and_replace_a_lost_node() {
     let mut reader = Reader::new();
-    let install = commands(INSTALL);
-    assert!(INSTALL.contains(&format!("takes {} commands", install.len())), "there are {}", install.len());
+    let (install, replace) = PAGE.split_once("## Replace a node").unwrap();
+    let install = commands(install);
+    assert!(PAGE.contains(&format!("takes {} commands", install.len())), "there are {}", install.len());
     install.iter().for_each(|command| reader.follow(command));
     reader.site.until("node status", |_| true);
 
@@ -224,7 +224,7 @@ fn the_pages_own_commands_install_a_cluster_and_replace_a_lost_node() {
     std::fs::remove_file(reader.site.path("node-3-recovery.pem")).unwrap();
     reader.status_until(|all| all[..2].iter().all(|node| is_synced_with(node, 1)));
     reader.announced.clear();
-    commands(REPLACE).iter().for_each(|command| reader.follow(command));
+    commands(replace).iter().for_each(|command| reader.follow(command));
 
     reader.site.until("node status", |_| true);
     assert_eq!(reader.site.tally("key show hot")["public_key"], public_key);
