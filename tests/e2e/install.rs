@@ -3,6 +3,7 @@
 
 mod mistakes;
 mod pages;
+mod rounds;
 
 use crate::harness::cluster::tallyd;
 use crate::harness::wait::wait_blocking;
