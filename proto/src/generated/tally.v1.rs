@@ -4171,7 +4171,11 @@ pub mod audit_service_server {
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetBackupsRequest {}
+pub struct GetBackupsRequest {
+    /// Whether to write a test file first, and report a failure in `faults`. Nodes up to version 0.4.0 ignore it.
+    #[prost(bool, tag = "1")]
+    pub test_write: bool,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetBackupsResponse {
     #[prost(string, tag = "1")]
@@ -8768,6 +8772,9 @@ pub struct Peer {
     /// `full` or `shares`, as the peer reports it. Empty if this node does not know it.
     #[prost(string, tag = "91")]
     pub hsm_level: ::prost::alloc::string::String,
+    /// Whether the peer answered this node's last call. Nodes of version 0.4.0 and older do not set it.
+    #[prost(bool, optional, tag = "92")]
+    pub answers: ::core::option::Option<bool>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Ban {
@@ -9450,6 +9457,9 @@ pub struct GreetResponse {
     /// is the last.
     #[prost(message, repeated, tag = "5")]
     pub home_keys: ::prost::alloc::vec::Vec<HomeKeyRecord>,
+    /// The version and digest of the newest pending bundles, if the peer cannot call the caller to announce them.
+    #[prost(message, repeated, tag = "6")]
+    pub offered_bundles: ::prost::alloc::vec::Vec<TellBundleRequest>,
 }
 /// Records that a node has signed, returned to it so that it can detect a rollback. A node that sees its own signature
 /// over state that it does not have was restored from an older copy. Only signed data counts as evidence.
@@ -10002,6 +10012,9 @@ pub struct TellBundleRequest {
     /// Whether the caller collects repeatable votes instead of permanent ones.
     #[prost(bool, tag = "46")]
     pub repeatable: bool,
+    /// The signed bundle, if it is small and may be new to the peer. A peer that cannot call back could not fetch it.
+    #[prost(bytes = "vec", optional, tag = "47")]
+    pub envelope: ::core::option::Option<::prost::alloc::vec::Vec<u8>>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TellBundleResponse {

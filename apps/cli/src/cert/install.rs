@@ -176,7 +176,22 @@ fn promote_next_key(tls_identity: &TlsIdentity, hash: &str) -> anyhow::Result<Op
 
 /// Verifies the chain with the verifiers that nodes use: as a TLS client and, for a node, also as a TLS server.
 pub fn verify_chain(tls_identity: &TlsIdentity, chain: &CertChain, authorities: &CertChain) -> anyhow::Result<()> {
-    let uri = tls_identity.subject.uri(&tls_identity.cluster);
+    // Without an enrolment file, any host in the old certificate could be the one in the roster.
+    let subject = match (&tls_identity.subject, tls_identity.enrolled_host()) {
+        (CertSubject::Node(name, _), Some(host)) => &CertSubject::Node(name.clone(), vec![host]),
+        (subject, _) => subject,
+    };
+    verify_subject(&tls_identity.cluster, subject, chain, authorities)
+}
+
+/// As [`verify_chain`], without the subject's directory.
+pub fn verify_subject(
+    cluster: &tally_domain::ClusterId,
+    subject: &CertSubject,
+    chain: &CertChain,
+    authorities: &CertChain,
+) -> anyhow::Result<()> {
+    let uri = subject.uri(cluster);
     anyhow::ensure!(
         chain.first_details.uris == [uri.as_str()],
         "the certificate needs exactly one URI among its subject alternative names, and it must be {uri}"
@@ -196,11 +211,8 @@ pub fn verify_chain(tls_identity: &TlsIdentity, chain: &CertChain, authorities: 
         }
         other => other.into(),
     })?;
-    let CertSubject::Node(_, known_hosts) = &tls_identity.subject else { return Ok(()) };
     let server_verifier = WebPkiServerVerifier::builder_with_provider(roots, provider).build()?;
-    // Without an enrolment file, any host in the old certificate could be the one in the roster.
-    let hosts = tls_identity.enrolled_host().map_or_else(|| known_hosts.clone(), |host| vec![host]);
-    for name in hosts.into_iter().filter_map(|host| ServerName::try_from(host).ok()) {
+    for name in subject.hosts().iter().filter_map(|host| ServerName::try_from(host.as_str()).ok()) {
         server_verifier.verify_server_cert(end_entity, intermediates, &name, &[], UnixTime::now())?;
     }
     Ok(())

@@ -24,6 +24,7 @@ use crate::features::sign::SignContext;
 use crate::features::sign::drive::{FailedSession, deliver, drive};
 use crate::features::sign::sessions::{SessionHandle, SessionKey};
 use crate::features::vault::VaultContext;
+use crate::net::links::one_way;
 use crate::net::wire;
 use crate::pipeline::state::Pipeline;
 use crate::pipeline::{self, ActionLock, Admitted, Call, RunningRequest, Work};
@@ -228,7 +229,7 @@ async fn lead<S: KeySource>(
     for reply in responses {
         let response = reply.map_err(|refusal| match refusal.reason {
             Reason::Signers => Refusal { reason: Reason::Participants, ..refusal },
-            _ => refusal,
+            _ => one_way::name_cause(refusal, ctx.name()),
         })?;
         if !response.certificate.is_empty() {
             // The peer has the key active already; here it is still pending.

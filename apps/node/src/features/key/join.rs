@@ -26,6 +26,7 @@ pub async fn propose_key(
     proposal: v1::ProposeKeyRequest,
 ) -> Result<v1::ProposeKeyResponse, Refusal> {
     bundle::leader_bundle::check(&ctx.bundles, &leader, &proposal.bundle_digest).await?;
+    ctx.peers.check_can_call(&leader).await?;
     let (request, guard) = Request::from_leader(ctx, leader, proposal.intent).await?;
     if let Some(entry) = ctx.keys.get(&request.verified.intent().key).filter(|h| h.state == KeyState::Active) {
         return key::certificate_for(ctx, &request.verified, &entry);
