@@ -11,18 +11,6 @@ spec:
   selector: { app: node-1 }
   ports: [{ name: grpc, port: 7101 }]
 ---
-apiVersion: cert-manager.io/v1
-kind: Certificate
-metadata: { name: node-1 }
-spec:
-  secretName: node-1-tls
-  issuerRef: { name: tally-authority }
-  dnsNames: [node-1.tally.example]
-  uris: ["spiffe://prod/node/node-1"]
-  usages: [digital signature, server auth, client auth]
-  # The roster pins this key, so cert-manager must not rotate it on renewal.
-  privateKey: { algorithm: ECDSA, size: 256, encoding: PKCS8, rotationPolicy: Never }
----
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: { name: node-1 }
@@ -48,8 +36,8 @@ spec:
       containers:
         - name: tallyd
           image: registry.example/tigertally:0.5.0
-          # Only to prepare a new data volume. Remove it again afterwards.
-          #args: [--config, /etc/tigertally/node.toml, --new-store]
+          # Keeps the node stopped, for --new-store or a restore through `kubectl exec`.
+          #command: [sleep, infinity]
           # No CPU limit: throttling one signer would delay the signatures of its peers.
           resources: { requests: { cpu: "2", memory: 2Gi }, limits: { memory: 2Gi } }
           ports: [{ containerPort: 7101 }]
@@ -67,17 +55,19 @@ spec:
             - { name: pin, mountPath: /run/pin, readOnly: true }
             - { name: module, mountPath: /opt/vendor, readOnly: true }
             - { name: tmp, mountPath: /tmp }
-        # cert-manager renews the certificate every 60 days, and the node reads it only on SIGHUP.
+        # The node reads a renewed certificate only on SIGHUP. Its whole command line must match, so that the signal
+        # never interrupts a restore.
         - name: reload
           image: registry.example/tigertally:0.5.0
           command:
             - sh
             - -c
             - |
+              node='/usr/bin/tallyd --config /etc/tigertally/node.toml'
               loaded=
               while sleep 60; do
                 current=$(cat /run/tls/tls.crt /run/tls/ca.crt) || continue
-                if [ "$current" != "$loaded" ] && pkill -HUP --exact --oldest tallyd; then loaded=$current; fi
+                if [ "$current" != "$loaded" ] && pkill -HUP --exact --full --oldest "$node"; then loaded=$current; fi
               done
           resources: { requests: { cpu: 10m, memory: 32Mi }, limits: { memory: 32Mi } }
           securityContext:

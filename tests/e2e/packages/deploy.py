@@ -1,6 +1,7 @@
 """Checks the files in deploy/ that no test can run: the Kubernetes example, the image and the package's scripts."""
 
 import copy
+import json
 import os
 import re
 import runpy
@@ -35,7 +36,7 @@ def shell(script: str, stubs: dict[str, str], *arguments: str) -> list[str]:
 
 class Kubernetes(unittest.TestCase):
     def test_objects_match_the_api_schema(self) -> None:
-        self.assertEqual(set(OBJECTS), {"Service", "Certificate", "StatefulSet"})
+        self.assertEqual(set(OBJECTS), {"Service", "StatefulSet"})
         for version in KUBERNETES_VERSIONS:
             for kind in ("Service", "StatefulSet"):
                 self.assertEqual(kubernetes_validate.validate(OBJECTS[kind], version, strict=True), version)
@@ -74,6 +75,12 @@ class Kubernetes(unittest.TestCase):
         self.assertEqual(mounts, {volume["name"] for volume in volumes})
         self.assertEqual({container["image"].partition(":")[2] for container in POD["containers"]}, {VERSION})
         self.assertIn(f"ARG VERSION={VERSION}\n", (ROOT / "deploy/container/Containerfile").read_text())
+
+    def test_signal_goes_to_the_command_of_the_image(self) -> None:
+        image = (ROOT / "deploy/container/Containerfile").read_text()
+        program, arguments = map(json.loads, re.findall("^(?:ENTRYPOINT|CMD) (.*)", image, re.MULTILINE))
+        command = " ".join(program + arguments)
+        self.assertIn(f"node='{command}'", POD["containers"][1]["command"][-1])
 
     def test_node_is_signalled_once_for_each_certificate(self) -> None:
         # The certificate changes in minute 3, when the node is not running.
