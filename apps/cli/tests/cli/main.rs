@@ -15,6 +15,7 @@ mod cluster_file;
 mod commands;
 mod dev;
 mod hsm;
+mod init;
 mod intents;
 mod join;
 mod manual;
