@@ -321,7 +321,7 @@ class Site:
                 self.drill(step)
             case "recovery prune" if who == "node-3":
                 # The new machine's client is still under the time lock.
-                self.refused(who, step.command, "only that node can determine")
+                self.refused(who, step.command, "UNKNOWN_CLIENT")
                 self.refused(who, "tally key list", "roster")
             case "recovery prune":
                 listing = step.command.removesuffix(" --yes")

@@ -121,7 +121,7 @@ fn report(dir: &Path, changed: bool) -> anyhow::Result<CommandOutput> {
 /// The steps from an enrolment file to a new cluster.
 fn later_rounds(dir: &Path) -> Vec<NextStep> {
     vec![
-        NextStep::new(Actor::You, "to end round 1, give the enrolment file to the coordinator"),
+        NextStep::new(Actor::You, "give the enrolment file to the coordinator, and directly to the CA's holder"),
         NextStep::new(
             Actor::Authority,
             "in round 2, issue the certificates for the coordinator's `tally cluster create`",

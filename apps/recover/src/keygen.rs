@@ -107,8 +107,9 @@ impl Keygen {
         let out = shell_quote(&self.out);
         let action = "set up the node with this key; for an existing node, set `key` under [recovery] instead";
         NextStep::new(Actor::Operator(node.clone()), action).command(format!(
-            "tally node init NODE_DIR --cluster CLUSTER --name {node} --address HOST:PORT --module MODULE --hsm-label \
-             LABEL --pin-file PIN_FILE --backup-dir BACKUP_DIR --recovery-key {out} --recovery-key-id ID"
+            "tally node init NODE_DIR --cluster CLUSTER --tenant TENANT --name {node} --address HOST:PORT \
+             --module MODULE --hsm-label LABEL --pin-file PIN_FILE --backup-dir BACKUP_DIR \
+             --recovery-key {out} --recovery-key-id ID"
         ))
     }
 

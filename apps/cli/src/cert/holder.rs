@@ -120,14 +120,7 @@ impl TlsIdentity {
 
     /// Writes the certificate request for a key, and reports it with the enrolment file and the CA's next step.
     pub fn write_csr(&self, key: &KeyPair) -> anyhow::Result<CommandOutput> {
-        let (name, subject_args) = match &self.subject {
-            CertSubject::Node(name, hosts) => ("node.csr", {
-                let hosts = shell_quote(hosts.join(",").as_ref());
-                format!("--node {name} {hosts}")
-            }),
-            CertSubject::Client(id) => ("client.csr", format!("--client {id}")),
-        };
-        let file = self.dir.join(name);
+        let (file, issue) = self.issue_step();
         let hash = pem::spki_sha256(key);
         disk::replace(&file, self.subject.params(&self.cluster)?.serialize_request(key)?.pem()?)?;
         let entry = self.enrolment.as_ref().map(|enrolment| &enrolment.entry);
@@ -136,6 +129,20 @@ impl TlsIdentity {
             entry.map_or_else(|| vec![self.subject.uri(&self.cluster), field("TLS key", &hash)], Entry::lines);
         lines.extend(enrolment_file.iter().map(|enrolment| field("enrolment file", enrolment.display())));
         lines.push(field("request", file.display()));
+        let json = json!({ "request": file, "tls_spki_sha256": hash, "card_file": enrolment_file, "card": entry.map(Entry::to_json) });
+        Ok(CommandOutput::success(lines.join("\n"), json).next_steps([issue]))
+    }
+
+    /// The path of the certificate request, and the CA's step for it.
+    pub fn issue_step(&self) -> (PathBuf, NextStep) {
+        let (name, subject_args) = match &self.subject {
+            CertSubject::Node(name, hosts) => ("node.csr", {
+                let hosts = shell_quote(hosts.join(",").as_ref());
+                format!("--node {name} {hosts}")
+            }),
+            CertSubject::Client(id) => ("client.csr", format!("--client {id}")),
+        };
+        let file = self.dir.join(name);
         let action = format!(
             "issue the certificate, with your company's tools or this command; if the CA does not exist yet, add \
              `--new-authority {}`",
@@ -145,7 +152,6 @@ impl TlsIdentity {
             "tally cert issue --authority CA_DIR --out CERTS_DIR {subject_args} {}",
             shell_quote(&file)
         ));
-        let json = json!({ "request": file, "tls_spki_sha256": hash, "card_file": enrolment_file, "card": entry.map(Entry::to_json) });
-        Ok(CommandOutput::success(lines.join("\n"), json).next_steps([issue]))
+        (file, issue)
     }
 }

@@ -51,6 +51,7 @@ impl ClusterFile {
     pub fn new(signed: SignedBundle, ca: CertChain, members: Vec<CertChain>) -> anyhow::Result<Self> {
         let bundle = signed.verify(Trust::PreviouslyVerified(signed.digest()), UnixMillis(0))?;
         ensure!(bundle.version() == 1 && bundle.header().previous.is_none(), "the bundle is not a first bundle");
+        ensure!(!bundle.roster().nodes.is_empty(), "the roster has no nodes");
         signed.signers(bundle.admins())?;
 
         // A passkey could act for an admin or a client, and is in nobody's enrolment file.
@@ -119,6 +120,13 @@ impl ClusterFile {
         let listed = self.bundle.admins().keys_by_name().remove(name).unwrap_or_default();
         let is_own = listed.len() == 1 && listed.contains(key.to_string().as_str());
         ensure!(is_own, UsageError(format!("the cluster file omits or changes the admin {name}; do not use it")));
+        self.check_only_group(name, crate::enrolment::ADMIN_GROUP)
+    }
+
+    /// The rule that confines an operator's or admin's client applies only through its group.
+    pub fn check_only_group(&self, id: &str, group: &str) -> anyhow::Result<()> {
+        let is_confined = self.bundle.roster().clients.iter().any(|it| it.id.as_str() == id && it.groups == [group]);
+        ensure!(is_confined, UsageError(format!("the client {id} is not confined: its only group must be {group}")));
         Ok(())
     }
 

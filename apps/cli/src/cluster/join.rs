@@ -21,7 +21,7 @@ use tally_cli_support::output::{CommandOutput, UsageError, error_chain};
 use tally_cli_support::pem::CertChain;
 use tally_cli_support::profile::ProfileArg;
 use tally_cli_support::{authority, clock, disk, input, programs};
-use tally_domain::next_step::{Actor, NextStep, is_packaged};
+use tally_domain::next_step::{Actor, NextStep, is_packaged, start_command};
 use tally_policy::Trust;
 
 /// The confirmed fingerprint. It is written last, so it also shows that the command has finished.
@@ -60,7 +60,7 @@ impl Join {
         };
         let fingerprint = file.fingerprint();
         let summary = file.summary()?.join("\n");
-        let shown = CommandOutput::success(&summary, file.to_json()?).with_members(json!({ "written": false }));
+        let mut shown = CommandOutput::success(&summary, file.to_json()?).with_members(json!({ "written": false }));
 
         let refused = |why: anyhow::Error| UsageError(format!("nothing was written: {}", error_chain(&why)));
         self.fingerprint.map_or(Ok(()), |given| must_match(given, fingerprint)).map_err(refused)?;
@@ -73,11 +73,19 @@ impl Join {
         let members = member::check_all(&dir, &file, self.certs.as_deref()).map_err(refused)?;
         let verified = file.signed.verify(Trust::Pinned(file.signed.digest()), clock::now());
         verified.context("enough admins must sign the file, and it must be valid now").map_err(refused)?;
-        if self.dry_run || members.is_empty() {
-            return Ok(shown.append_if_success("Your own entry is correct. Confirm the fingerprint with the others."));
-        }
-        if self.fingerprint.is_none() {
+        let only_checks = self.dry_run || members.is_empty();
+        if !only_checks && self.fingerprint.is_none() {
             self.ask(&summary, fingerprint).map_err(refused)?;
+            shown = CommandOutput::success("The fingerprint is confirmed.", file.to_json()?);
+        }
+        if members.iter().any(|member| !member.is_admitted) {
+            shown = shown.append_if_success("Your client is not admitted yet: that takes a time-locked bundle.");
+        }
+        if only_checks {
+            return Ok(shown.append_if_success(match self.fingerprint {
+                Some(_) => "Your own entry is correct, and the fingerprint matches.",
+                None => "Your own entry is correct. Confirm the fingerprint with the others.",
+            }));
         }
 
         let output = shown.with_part("installed", self.install(&dir, &file, &members)?);
@@ -129,11 +137,15 @@ impl Join {
         // A later machine may await a restore even if no backup is visible: the volume may not be mounted yet.
         let starts = has_unit && node.is_new_cluster && self.certs.is_none();
         let output = output.append_if_success(&report).with_members(json!({ "started": starts }));
+        let check = NextStep::new(Actor::AnyOperator, "when all nodes run, check them").command("tally cluster check");
+        if !starts && node.is_new_cluster && !node.has_backups {
+            let start = NextStep::new(Actor::Operator(node.name.clone()), "start the node");
+            return Ok(output.next_steps([start.command(start_command(&node.config)), check]));
+        }
         if !starts {
             return Ok(output.next_steps(steps_after_pinning(node)));
         }
         run_step(Command::new("systemctl").args(["enable", "--now", "tallyd"]))?;
-        let check = NextStep::new(Actor::AnyOperator, "when all nodes run, check them").command("tally cluster check");
         Ok(output.append_if_success("The unit tallyd is enabled and started.").next_steps([check]))
     }
 }

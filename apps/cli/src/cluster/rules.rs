@@ -19,6 +19,9 @@ when { ["key", "all"].contains(context.freeze.scope) };
 // These clients' keys are on the nodes' machines, so a rule for all clients must not reach them.
 @id("node-operators-only-freeze")
 forbid (principal in Group::"node-operators", action, resource) unless { action == Action::"freeze" };
+
+@id("policy-admins-only-veto")
+forbid (principal in Group::"policy-admins", action, resource) unless { action == Action::"veto_policy" };
 "#;
 
 const FIRST_ASSETS: &str = "[[asset]]\nsymbol = \"ETH\"\nchain = \"eip155:1\"\ndecimals = 18\n";
@@ -70,6 +73,7 @@ impl Rules {
         let given = given.context("write --groups CLIENT=GROUP,GROUP")?;
         given.iter().try_for_each(|(id, _)| check_may_get_rights(cards, id))?;
 
+        ensure!(cards.all.iter().any(|card| card.node.is_some()), "no enrolment file is a node's");
         let admins = cards.all.iter().filter(|card| card.admin_key.is_some()).count();
         ensure!(admins > 0, "no enrolment file is an admin's; `tally admin init` writes one");
         let needed = self.admins_needed.unwrap_or(admins / 2 + 1);

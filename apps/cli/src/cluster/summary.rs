@@ -52,10 +52,12 @@ impl ClusterFile {
 
     /// The summary, and the next step with the file at `path`.
     pub fn report(&self, path: &std::path::Path) -> anyhow::Result<CommandOutput> {
+        let is_unsigned = self.signed.signers(self.bundle.admins())?.is_empty();
+        let admin = if is_unsigned { Actor::Admin } else { Actor::AnotherAdmin };
         let step = match self.missing_signatures()? {
             0 => NextStep::new(Actor::You, "send the file to every member and the CA's holder, who join in one call")
                 .command(format!("tally cluster join {} DIR", shell_quote(path))),
-            _ => NextStep::new(Actor::AnotherAdmin, "read the members and rules, and sign")
+            _ => NextStep::new(admin, "read the members and rules, and sign")
                 .command(format!("tally cluster sign {} DIR", shell_quote(path))),
         };
         Ok(CommandOutput::success(self.summary()?.join("\n"), self.to_json()?).next_steps([step]))

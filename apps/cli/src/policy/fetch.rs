@@ -1,6 +1,6 @@
 //! `tally policy fetch`: downloads the active bundle and its files, as the basis for the next bundle.
 
-use super::known::Histories;
+use super::known::{Histories, is_pending};
 use super::show;
 use futures_util::future::join_all;
 use serde_json::json;
@@ -34,6 +34,8 @@ pub struct ActiveBundle {
     /// The lowest free version.
     pub next_version: u64,
     pub signed: Vec<u8>,
+    /// A line for each pending bundle, which a draft could supersede.
+    pub warnings: Vec<String>,
     dir: PathBuf,
     out: PathBuf,
 }
@@ -78,6 +80,7 @@ impl Fetch {
             return Ok(output);
         }
         active.write(&active.draft()?)?;
+        let output = active.warnings.iter().fold(output, |output, line| output.append_if_success(line));
         let action = format!("edit the draft, which has `version = {}`, and review the change", active.next_version);
         let review =
             format!("tally policy sign {} --previous {} --dry-run", shell_quote(&active.dir), shell_quote(&active.out));
@@ -139,7 +142,11 @@ impl Fetch {
         let dir_text = shell_quote(&dir);
         let file = shell_quote(&out);
         // A client that cannot read the history may still fetch.
-        let next_version = Histories::ask(client).await.next_version(bundle);
+        let histories = Histories::ask(client).await;
+        let next_version = histories.next_version(bundle);
+        let pending = histories.agreed().into_iter().filter(|other| is_pending(other)).map(|other| other.name.version);
+        let risk = "is pending; if this draft becomes active first, you must draft that change again";
+        let warnings = pending.map(|other| field("warning", format!("version {other} {risk}"))).collect();
         let mut text = format!("wrote version {version} to {file}, and its files to {dir_text}\n{lines}");
         if !versions::allowed(version, bundle.edition()).contains(&next_version) {
             text += &format!("\n{}", field("warning", no_free_version(bundle.edition())));
@@ -147,7 +154,8 @@ impl Fetch {
         let header = show::header_json(bundle.header(), &bundle.digest().to_string());
         let json = json!({ "bundle": header, "dir": dir, "file": out, "nodes": nodes, "next_version": next_version });
         let output = CommandOutput::success(text, json);
-        Ok((output, Some(ActiveBundle { files: files.clone(), next_version, signed: signed.to_bytes(), dir, out })))
+        let signed = signed.to_bytes();
+        Ok((output, Some(ActiveBundle { files: files.clone(), next_version, signed, warnings, dir, out })))
     }
 }
 

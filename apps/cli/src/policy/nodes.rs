@@ -7,7 +7,7 @@ pub(super) mod operator;
 
 use super::fetch::{Fetch, is_untouched_draft};
 use super::{diff, steps};
-use crate::enrolment::{Enrolment, Entry};
+use crate::enrolment::{Enrolment, Entry, OPERATOR_GROUP};
 use crate::setup::join::peer_tallyd_command;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -36,8 +36,8 @@ pub struct Nodes {
     /// A file with the same name and identity key updates the node's address and role. If its TLS key is new, the
     /// roster lists that key as the node's second TLS key, next to the current one.
     ///
-    /// If the file of a new machine has its operator's client, that client replaces the former machine's. This change
-    /// is time-locked, so sign the draft with `tally policy sign --split`.
+    /// If the roster does not list the operator's client in a file, that client replaces the former one. This change
+    /// is time-locked. If nodes change too, sign the draft with `tally policy sign --split`.
     #[arg(value_name = "ENROLMENT_FILES", required_unless_present_any = ["remove", "drop_old_tls_key", "voting"])]
     cards: Vec<PathBuf>,
     /// Remove this node permanently. May be repeated.
@@ -89,6 +89,14 @@ impl Nodes {
             .map_err(|e| nothing_written_error(&e))?;
         let new = bundle::load(&self.dir, &files).map_err(|e| nothing_written_error(&e))?;
         new.check_admins_can_sign(Some(&old)).map_err(|e| nothing_written_error(&e))?;
+
+        let unlisted = operator::unlisted(old.roster(), &self.cards).map_err(|e| nothing_written_error(&e))?;
+        let (clients, skipped) = if operator::has_group(&files) { (unlisted, vec![]) } else { (vec![], unlisted) };
+        let clients = operator::enrol(&mut files, old.roster(), clients).map_err(|e| nothing_written_error(&e))?;
+        let with_clients = bundle::load(&self.dir, &files).map_err(|e| nothing_written_error(&e))?;
+        let no_group = format!("no operator's client is enrolled, because the policy has no group {OPERATOR_GROUP}");
+
+        let keeps_nodes = node_change(&old, &new).is_ok_and(|change| change.is_empty());
         let (mut lines, diff) = match node_change(&old, &new) {
             Err(BundleVerifyError::Nodes(BadRosterChange::TooFewStay { .. })) if self.rebuild => {
                 check_all_can_vote(new.roster()).map_err(|why| nothing_written_error(&why))?;
@@ -97,7 +105,8 @@ impl Nodes {
                 (vec![text.to_owned()], Value::Null)
             }
             Err(why) => return Err(nothing_written_error(&why).into()),
-            Ok(change) if change.is_empty() => {
+            Ok(_) if keeps_nodes && !skipped.is_empty() => return Err(nothing_written_error(&no_group).into()),
+            Ok(_) if keeps_nodes && clients.is_empty() => {
                 return Err(nothing_written_error(&"the roster already contains these changes").into());
             }
             Ok(_) if self.rebuild => {
@@ -105,12 +114,11 @@ impl Nodes {
                     nothing_written_error(&"enough nodes stay to replace the others; leave out --rebuild").into()
                 );
             }
-            Ok(_) => diff::describe(&old, &new),
+            Ok(_) => diff::describe(&old, if keeps_nodes { &with_clients } else { &new }),
         };
         lines.extend(new.admins_need_every_console().then(|| field("warning", ADMINS_NEED_EVERY_CONSOLE)));
-
-        let clients = operator::enrol(&mut files, old.roster(), &self.cards).map_err(|e| nothing_written_error(&e))?;
-        bundle::load(&self.dir, &files).map_err(|e| nothing_written_error(&e))?;
+        lines.extend((!skipped.is_empty()).then(|| field("warning", &no_group)));
+        lines.extend(active.iter().flat_map(|active| active.warnings.clone()));
         lines.extend(clients.iter().flat_map(Entry::lines));
 
         if self.dry_run {
@@ -120,9 +128,9 @@ impl Nodes {
             lines.push(format!("wrote version {version}"));
         }
         let json = json!({ "written": !self.dry_run, "version": version, "diff": diff });
-        let sign = match clients.is_empty() || self.rebuild {
+        let sign = match clients.is_empty() || keeps_nodes || self.rebuild {
             true => steps::sign("sign the bundle", &self.dir, self.rebuild, &format!("{version}.bundle")),
-            false => steps::sign_node_and_client(&self.dir),
+            false => steps::sign_node_and_client(&self.dir, version),
         };
         Ok(CommandOutput::success(lines.join("\n"), json).next_steps((!self.dry_run).then_some(sign)))
     }

@@ -24,10 +24,11 @@ pub fn sign(action: &str, dir: &Path, is_first_bundle: bool, out: &str) -> NextS
 }
 
 /// The first signature of a draft that brings in a new machine and its operator's client.
-pub fn sign_node_and_client(dir: &Path) -> NextStep {
-    let command = sign_command(dir, Some(&active_bundle(dir)), "client.bundle".as_ref());
+pub fn sign_node_and_client(dir: &Path, version: u64) -> NextStep {
+    let out = format!("client-{}.bundle", version.saturating_add(1));
+    let command = sign_command(dir, Some(&active_bundle(dir)), out.as_ref());
     NextStep::new(Actor::Admin, "sign one bundle for the node, and a time-locked one for its operator's client")
-        .command(format!("{command} --split node.bundle"))
+        .command(format!("{command} --split node-{version}.bundle"))
 }
 
 fn active_bundle(dir: &Path) -> PathBuf {

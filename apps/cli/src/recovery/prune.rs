@@ -35,8 +35,14 @@ impl Prune {
     /// Runs the command. Every file is checked before the first is destroyed.
     pub async fn run(&self, client: &Client) -> anyhow::Result<CommandOutput> {
         let node = &self.node;
-        let mut node_report = status::fetch_all(client).await.into_iter().filter_map(|(_, response)| response.ok());
-        let backups = node_report.find(|backups| backups.node == *node).with_context(|| {
+        let responses = status::fetch_all(client).await.into_iter().map(|(_, response)| response);
+        let (reports, failures): (Vec<_>, Vec<_>) = responses.partition(Result::is_ok);
+        let backups = reports.into_iter().flatten().find(|backups| backups.node == *node);
+        let refusal = failures.into_iter().filter_map(Result::err).find(|error| !error.is_transient());
+        if let Some(error) = refusal.filter(|_| backups.is_none()) {
+            return Err(error.into());
+        }
+        let backups = backups.with_context(|| {
             format!(
                 "node `{node}` does not answer at any endpoint in the profile, and only that node can determine \
                  which of its backup files may be destroyed"

@@ -2,7 +2,7 @@
 //! the client to the roster.
 
 use super::{Address, repeat};
-use crate::cert::holder::{CONFIG, ENROLMENT_FILE, PROFILE, ProfileToml, read_settings};
+use crate::cert::holder::{CONFIG, ENROLMENT_FILE, PROFILE, ProfileToml, TlsIdentity, read_settings};
 use crate::enrolment::{Enrolment, Entry};
 use std::path::{Path, PathBuf};
 use tally_cli_support::authority::CertSubject;
@@ -74,11 +74,15 @@ impl Init {
     fn run(self) -> anyhow::Result<CommandOutput> {
         let changed = self.create("--id")?;
         let enrolment_file = shell_quote(&self.dir.join(ENROLMENT_FILE));
-        let action =
-            "if the cluster already runs, instead confirm both keys with the client's owner, and enrol the client";
+        let action = "confirm both keys with the client's owner, and enrol the client";
+        let (steps, action) = if self.endpoints.is_empty() {
+            (super::later_rounds(&self.dir), format!("if the cluster already runs, instead {action}"))
+        } else {
+            (vec![TlsIdentity::open(&self.dir)?.issue_step().1], action.to_owned())
+        };
         let enrol = NextStep::new(Actor::Admin, action)
             .command(format!("tally policy enrol POLICY_DIR --client {enrolment_file} GROUPS"));
-        Ok(super::report(&self.dir, changed)?.next_steps(super::later_rounds(&self.dir)).next_steps([enrol]))
+        Ok(super::report(&self.dir, changed)?.next_steps(steps).next_steps([enrol]))
     }
 
     /// Completes the directory, and returns whether anything was missing. `id_option` is the option that gave the name.

@@ -4,7 +4,7 @@
 use super::hsm_access::{self, PIN_FILE, TRIAL_CONFIG};
 use super::recovery::RecoveryArgs;
 use super::{Address, OPERATOR_DIR, client, packaged, repeat};
-use crate::cert::holder::{CONFIG, ENROLMENT_FILE, NodeToml, PROFILE, read_settings};
+use crate::cert::holder::{CONFIG, ENROLMENT_FILE, NodeToml, PROFILE, TlsIdentity, read_settings};
 use crate::enrolment::{Enrolment, Entry};
 use crate::hsm::doctor::{self, MODIFIABLE_KEYS_COST, SharesKeys};
 use anyhow::{Context as _, ensure};
@@ -300,7 +300,7 @@ impl Init {
             let loss = format!("{} cannot be a home node, and {}", self.name, HsmLevel::CANNOT_ERASE);
             output = output.with_part("hsm_warning", CommandOutput::success(format!("WARNING: {loss}"), json!(loss)));
         }
-        Ok(output.with_members(json!({ "hsm_level": self.hsm_level })).next_steps(self.enrolment_steps(dir)))
+        Ok(output.with_members(json!({ "hsm_level": self.hsm_level })).next_steps(self.enrolment_steps(dir)?))
     }
 
     /// The labels of the operator's key pairs, or `None` at the full level.
@@ -312,16 +312,24 @@ impl Init {
         }
     }
 
-    fn enrolment_steps(&self, dir: &Path) -> Vec<NextStep> {
-        if !self.replace {
-            return super::later_rounds(dir);
-        }
+    fn enrolment_steps(&self, dir: &Path) -> anyhow::Result<Vec<NextStep>> {
+        let issue = match self.tenant {
+            Some(_) if !self.replace => return Ok(super::later_rounds(dir)),
+            Some(_) => NextStep::new(Actor::Authority, "issue the certificates for the enrolment file")
+                .command("tally cert issue --authority CA_DIR --out CERTS_DIR --enrolments CARDS_DIR"),
+            None => TlsIdentity::open(dir)?.issue_step().1,
+        };
         let name = &self.name;
         let file = shell_quote(&dir.join(ENROLMENT_FILE));
+        if !self.replace {
+            let action = "confirm both keys with the operator, and write the first bundle; for an existing cluster, \
+                 use `tally policy nodes` instead";
+            let enrol = format!("tally policy enrol POLICY_DIR {file} OTHER_ENROLMENT_FILES --admin NAME=KEY");
+            return Ok(vec![issue, NextStep::new(Actor::Admin, action).command(enrol)]);
+        }
         let role = if self.machine.witness { ",witness" } else { "" };
-        vec![
-            NextStep::new(Actor::Authority, "issue the certificates for the enrolment file")
-                .command("tally cert issue --authority CA_DIR --out CERTS_DIR --enrolments CARDS_DIR"),
+        Ok(vec![
+            issue,
             NextStep::new(
                 Actor::OtherOperators,
                 format!("get both keys directly from the operator of {name}, and consent"),
@@ -329,7 +337,7 @@ impl Init {
             .command(super::join::peer_tallyd_command(&format!("--accept-node {name}=IDENTITY,TLS_SPKI_SHA256{role}"))),
             NextStep::new(Actor::Admin, "write the bundle that replaces the node")
                 .command(format!("tally policy nodes replace-{name} {file} --fetch")),
-        ]
+        ])
     }
 
     fn config(&self, dir: &Path, serial: &str) -> anyhow::Result<String> {

@@ -93,7 +93,8 @@ fn summary_shows_every_rule_as_plain_text() {
     let args: Vec<_> = CREATE.split(' ').chain(["f", "--rules", "rules", "--service", service]).collect();
 
     let RunResult { stdout, stderr, .. } = round.0.tally(&args);
-    for part in ["\n  | @id(\"hidden\")", "ops-service", "0x7099", "node-1 at node-1.example:7101", "policy-admins"] {
+    for part in ["\n  | @id(\"hidden\")", "ops-service", "0x7099", "node-1 at node-1.example:7101", "admins-only-veto"]
+    {
         assert!(stdout.contains(part), "{part}: {stdout}{stderr}");
     }
     assert!(!stdout.contains(['\u{1b}', '\r']));

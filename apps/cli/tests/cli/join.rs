@@ -62,6 +62,12 @@ impl Site {
         assert_eq!(files(self.0.dir.path()), before, "{line}");
     }
 
+    fn unpack(&self, bundle: &str, dir: &str) {
+        for (name, text) in self.ok(&format!("policy show {bundle}"))["files"].as_object().unwrap() {
+            self.put(&format!("{dir}/{name}"), text.as_str().unwrap());
+        }
+    }
+
     fn text(&self, name: &str) -> String {
         std::fs::read_to_string(self.0.path(name)).unwrap()
     }
@@ -149,15 +155,21 @@ fn a_swapped_key_address_or_ca_is_refused_by_its_owner() {
 }
 
 #[test]
-fn a_client_on_a_nodes_machine_gets_no_further_group() {
+fn an_operators_or_admins_client_gets_no_further_group() {
     let site = Site::new();
     let clients = "--client ops/card.toml operators --client node-1/client/card.toml node-operators,operators";
+    let clients = format!("{clients} --client alice/card.toml policy-admins,operators");
     let key = site.run("keyfile show alice/admin.key").stdout;
     site.ok(&format!(
         "policy enrol p node-1/card.toml node-2/card.toml node-3/card.toml {clients} --admin alice={key}"
     ));
     site.ok("policy sign p --key alice/admin.key --out wide.bundle");
     site.assert_refused("cluster join wide.bundle node-1 --certs good-certs --dry-run", "its only group");
+    site.assert_refused("cluster join wide.bundle alice --certs good-certs --dry-run", "must be policy-admins");
+
+    site.init_node("node-4", "node-3");
+    assert!(site.run("policy nodes p node-4/card.toml").stdout.contains("has no group node-operators"));
+    assert!(!site.text("p/roster.toml").contains("node-3-operator"));
 }
 
 #[test]
@@ -209,9 +221,7 @@ fn a_random_change_is_refused_or_changes_the_fingerprint() {
 fn a_new_machine_joins_at_once_and_its_client_is_time_locked() {
     let site = Site::new();
     site.ok(&join("good", "alice", &site.fingerprint("good")));
-    for (name, text) in site.ok("policy show alice/first.bundle")["files"].as_object().unwrap() {
-        site.put(&format!("draft/{name}"), text.as_str().unwrap());
-    }
+    site.unpack("alice/first.bundle", "draft");
     site.init_node("node-4", "node-3");
     site.hand_in("node-4", "node-3");
     site.ok("cert issue --authority ca --out new-certs --enrolments cards");
@@ -232,4 +242,24 @@ fn a_new_machine_joins_at_once_and_its_client_is_time_locked() {
     site.ok("cert issue --authority false-ca --new-authority prod --out false-certs --enrolments cards");
     site.assert_refused(&join("first --certs false-certs", "node-4", &fingerprint), "another fingerprint");
     assert_eq!(site.ok(&join("first --certs new-certs", "node-4", &fingerprint))["installed"]["started"], false);
+}
+
+#[test]
+fn a_client_whose_bundle_was_superseded_can_be_enrolled_alone() {
+    let site = Site::new();
+    site.ok(&join("good", "alice", &site.fingerprint("good")));
+    site.unpack("alice/first.bundle", "draft");
+    site.init_node("node-4", "node-3");
+    site.ok("policy nodes draft node-4/card.toml");
+    site.ok("policy sign draft --previous alice/first.bundle --key alice/admin.key --split active --out lost");
+
+    site.unpack("active", "again");
+    let draft = site.ok("policy nodes again node-4/card.toml node-1/card.toml");
+    assert_eq!((&draft["diff"]["at_once"], &draft["diff"]["nodes"]), (&Value::Bool(false), &Value::Null));
+    assert!(!draft["next_steps"].to_string().contains("--split"));
+    site.ok("policy sign again --previous active --key alice/admin.key --out client.bundle");
+
+    let clients = |dir: &str| tally_policy::read_roster(&site.text(&format!("{dir}/roster.toml"))).unwrap().clients;
+    assert_eq!(clients("again"), clients("draft"));
+    site.assert_refused("policy nodes again node-4/card.toml", "already contains");
 }

@@ -16,6 +16,7 @@ pub struct Member {
     identity: TlsIdentity,
     certificate: String,
     profile: PathBuf,
+    pub is_admitted: bool,
 }
 
 /// Checks everything that the owner of `dir` answers for. The CA's holder has nothing to install. `certs` holds the
@@ -57,10 +58,12 @@ fn check_machine(dir: &Path, file: &ClusterFile, certs: Option<&Path>) -> anyhow
     // A running cluster admits this client later, with a time-locked bundle.
     if certs.is_none() || roster.earlier.is_empty() {
         file.check_client(&own)?;
-        let is_confined = roster.client(&own.id).is_some_and(|listed| listed.groups == [OPERATOR_GROUP]);
-        ensure!(is_confined, "{} is on a node's machine, so its only group must be {OPERATOR_GROUP}", own.id);
     }
-    Ok(vec![member, Member::check(&dir, own.id.as_str(), file, certs)?])
+    if roster.client(&own.id).is_some_and(|listed| listed.intent_key == own.intent_key) {
+        file.check_only_group(own.id.as_str(), OPERATOR_GROUP)?;
+    }
+    let client = Member::check(&dir, own.id.as_str(), file, certs)?;
+    Ok(vec![member, Member { is_admitted: file.check_client(&own).is_ok(), ..client }])
 }
 
 fn check_ca(own: &Path, file: &ClusterFile) -> anyhow::Result<()> {
@@ -82,7 +85,7 @@ impl Member {
         ensure!(chain.first_details.spki_sha256 == key, "the certificate of {name} is for another key");
         verify_chain(&identity, chain, &file.ca)
             .with_context(|| format!("nodes would refuse the certificate of {name}"))?;
-        Ok(Self { identity, certificate: chain.text()?, profile: dir.join(PROFILE) })
+        Ok(Self { identity, certificate: chain.text()?, profile: dir.join(PROFILE), is_admitted: true })
     }
 
     /// Adds what is missing, and replaces nothing.

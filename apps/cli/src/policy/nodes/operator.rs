@@ -17,16 +17,34 @@ pub fn is_client_of(node: &NodeName, client: &RosterClient) -> bool {
     client.id.as_str().strip_suffix("-operator") == Some(node.as_str())
 }
 
-/// Writes the clients of new machines into the roster, in place of those of the former machines, and returns them.
-pub fn enrol(files: &mut Files, active: &Roster, cards: &[PathBuf]) -> anyhow::Result<Vec<Entry>> {
-    let mut text = String::from_utf8(files.remove(ROSTER).unwrap_or_default())?;
-    let mut enrolled = Vec::new();
+/// The clients in the enrolment files whose keys the roster does not list. The machine itself may already be listed,
+/// because another bundle can supersede the client's during its time lock.
+pub fn unlisted(active: &Roster, cards: &[PathBuf]) -> anyhow::Result<Vec<RosterClient>> {
+    let mut clients = Vec::new();
     // An enrolment file in the older format has no client.
     let machines = cards.iter().filter_map(|path| Card::read(path).ok()).filter_map(|card| card.node.zip(card.client));
-    for (node, client) in machines.filter(|(node, _)| !active.has_machine(&node.entry)) {
+    for (node, client) in machines {
         let new = client.entry;
         ensure!(is_client_of(&node.entry.name, &new), "{} is not the client of {}", new.id, node.entry.name);
 
+        let old = active.client(&new.id).filter(|old| old.intent_key == new.intent_key);
+        let is_listed = old.is_some_and(|old| new.tls_spki_sha256.iter().all(|key| old.tls_spki_sha256.contains(key)));
+        clients.extend((!is_listed).then_some(new));
+    }
+    Ok(clients)
+}
+
+/// Whether a rule names the operators' group. Otherwise nothing would confine their clients.
+pub fn has_group(files: &Files) -> bool {
+    let group = format!("Group::\"{OPERATOR_GROUP}\"");
+    files.get("policy.cedar").is_some_and(|rules| String::from_utf8_lossy(rules).contains(&group))
+}
+
+/// Writes the clients into the roster, in place of those of the former machines, and returns them.
+pub fn enrol(files: &mut Files, active: &Roster, clients: Vec<RosterClient>) -> anyhow::Result<Vec<Entry>> {
+    let mut text = String::from_utf8(files.remove(ROSTER).unwrap_or_default())?;
+    let mut enrolled = Vec::new();
+    for new in clients {
         let entry = Entry::Client(new.clone());
         match active.client(&new.id) {
             None => text += &format!("{}groups = [\"{OPERATOR_GROUP}\"]\n", entry.table()),
@@ -70,10 +88,10 @@ pub fn split(active: BundleSource<'_>, draft: BundleSource<'_>) -> Option<Split>
 
     let version = draft.bundle.version();
     let voting = (before.tolerance != after.tolerance).then_some(after.tolerance);
-    let keys_lost = &after.earlier.get(before.earlier.len())?.keys_lost;
+    let keys_lost = after.earlier.get(before.earlier.len()).map(|last| last.keys_lost.as_slice()).unwrap_or_default();
     let first_files = edit_files(active.files.clone(), version, &after.nodes, voting, keys_lost).ok()?;
     let first = bundle::load(Path::new(""), &first_files).ok()?;
-    node_change(active.bundle, &first).ok()?;
+    node_change(active.bundle, &first).ok().filter(|change| !change.is_empty())?;
     node_change(&first, draft.bundle).ok().filter(|change| change.is_empty())?;
 
     let second_files = Edit::Version { version: version.checked_add(1)? }.apply(draft.files.clone()).ok()?;
