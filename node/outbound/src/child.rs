@@ -55,7 +55,8 @@ fn protect() -> anyhow::Result<Greeting> {
     // Seeding the generator would delay the first payment.
     aws_lc_rs::rand::fill(&mut [0]).ok().context("cannot get random numbers")?;
     let confinement = tally_sandbox::confine(Profile::Processors, None, None)?;
-    let confined = Greeting::Confined { is_landlock_partial: confinement.landlock == Landlock::Partial };
+    let confined =
+        if confinement.landlock == Landlock::Partial { Greeting::PartlyConfined } else { Greeting::Confined };
     Ok(confinement.missing().map_or(confined, |missing| Greeting::Unconfined(missing.to_owned().into())))
 }
 

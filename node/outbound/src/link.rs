@@ -183,9 +183,9 @@ impl Drop for Supervisor {
 
 fn note_greeting(greeting: Greeting, pid: u32, missing: &OnceLock<String>) -> anyhow::Result<()> {
     match greeting {
-        Greeting::Confined { is_landlock_partial } => {
-            let landlock = if is_landlock_partial { "a part of Landlock" } else { "Landlock" };
-            tracing::info!(pid, "the outbound process has started, confined by {landlock} and seccomp");
+        Greeting::Confined => tracing::info!(pid, "the outbound process has started, confined by Landlock and seccomp"),
+        Greeting::PartlyConfined => {
+            tracing::info!(pid, "the outbound process has started, confined by a part of Landlock and seccomp");
         }
         Greeting::Unconfined(names) => {
             let missing = missing.get_or_init(|| names.0);

@@ -65,11 +65,13 @@ pub(crate) struct Request<'a> {
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Greeting {
     /// It has protected its memory, and given up its access to files and most system calls.
-    Confined { is_landlock_partial: bool },
+    Confined,
     /// It has protected its memory, but the kernel lacks these means of confinement.
     Unconfined(Detail),
     /// It cannot protect its memory, and exits.
     Failed(Detail),
+    /// As `Confined`, but the kernel enforces only a part of Landlock.
+    PartlyConfined,
 }
 
 /// A later message from the outbound process, which is preceded by the number of its call.

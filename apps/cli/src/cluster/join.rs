@@ -68,7 +68,9 @@ impl Join {
         if dir.join(JOINED).try_exists()? {
             let is_same = input::text(&dir.join(JOINED))?.trim() == fingerprint.to_string();
             ensure!(is_same, UsageError(format!("{} has joined with another file", dir.display())));
-            return Ok(shown.append_if_success("You have already joined with this file; nothing was changed."));
+            let text =
+                "You have already joined with this file; nothing was changed. Start no node that awaits a restore.";
+            return Ok(shown.append_if_success(text).with_members(json!({ "started": false })));
         }
         let members = member::check_all(&dir, &file, self.certs.as_deref()).map_err(refused)?;
         let verified = file.signed.verify(Trust::Pinned(file.signed.digest()), clock::now());

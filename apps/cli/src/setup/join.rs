@@ -84,7 +84,11 @@ pub fn steps_after_pinning(node: &Pinned) -> Vec<NextStep> {
         let request = tallyd_command(&node.config, "--restore-request request.pem");
         steps.push(operator("do not start the node yet; request the restore of its backups").command(request));
     } else {
-        steps.push(operator("start the node").command(start_command(&node.config)));
+        // A volume that is not mounted looks like one without backups.
+        let later = "start the node, unless a former machine has backups: mount and restore those first";
+        steps.push(
+            operator(if node.is_new_cluster { "start the node" } else { later }).command(start_command(&node.config)),
+        );
         steps.extend(steps_after_start(node));
     }
     steps

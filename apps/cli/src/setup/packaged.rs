@@ -54,23 +54,27 @@ pub fn prepare_service(data_dir: &Path, settings: &str) -> anyhow::Result<()> {
 /// Gives the service's user the backup directory and a former machine's backups. Returns whether it changed an owner.
 pub fn own_backups(dir: &Path) -> anyhow::Result<bool> {
     let user: u32 = run_step(Command::new("id").args(["-u", "tally"]))?.parse()?;
-    if !dir.is_dir() || dir.metadata()?.uid() == user {
+    if !dir.is_dir() {
         return Ok(false);
     }
+    let mut changed = dir.metadata()?.uid() != user;
 
     // Others may write to the volume, so neither kind of link may lead root to another file.
     let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
     let handle = rustix::fs::open(dir, flags, rustix::fs::Mode::empty())?;
     for entry in std::fs::read_dir(dir)? {
         let entry = entry?;
-        if entry.file_type()?.is_file() && (read_backup(&entry.path()).is_ok() || read_key(&entry.path()).is_ok()) {
+        let is_foreign = entry.metadata().is_ok_and(|file| file.is_file() && file.uid() != user);
+        if is_foreign && (read_backup(&entry.path()).is_ok() || read_key(&entry.path()).is_ok()) {
             let file = File::from(rustix::fs::openat(&handle, entry.file_name(), flags, rustix::fs::Mode::empty())?);
             if file.metadata()?.nlink() == 1 {
                 fchown(&file, Some(user), None)?;
+                changed = true;
             }
         }
     }
-    // The directory comes last, so that an interrupted run is resumed.
-    fchown(&handle, Some(user), None)?;
-    Ok(true)
+    if changed {
+        fchown(&handle, Some(user), None)?;
+    }
+    Ok(changed)
 }

@@ -312,7 +312,7 @@ impl ClientApi {
             backups.faults = vec!["the backup directory has a fault; only auditors can see the details".into()];
         }
         if has_test_failed {
-            backups.faults.insert(0, "the service cannot write to its backup directory".into());
+            backups.faults.insert(0, "the service cannot write to its backup directory, or not in time".into());
         }
         Ok(Response::new(backups))
     }
