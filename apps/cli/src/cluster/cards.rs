@@ -40,7 +40,7 @@ impl Cards {
     fn add(&mut self, card: Card) -> anyhow::Result<()> {
         ensure!(card.cluster == self.cluster, "it is for `{}`, but another is for `{}`", card.cluster, self.cluster);
         let own = env!("CARGO_PKG_VERSION");
-        let advice = "install one version everywhere, and repeat the `init` command";
+        let advice = "install one version everywhere, and run `tally node enrolment` or `tally client enrolment`";
         ensure!(card.version == own, "it is from tally {:?}, but this is {own:?}; {advice}", card.version);
 
         if let Some(Applicant { entry, csr }) = &card.node {

@@ -54,6 +54,10 @@ impl ClusterFile {
         ensure!(!bundle.roster().nodes.is_empty(), "the roster has no nodes");
         signed.signers(bundle.admins())?;
 
+        // Cedar has no block comments, and no string can span this text, so it is in force wherever it appears.
+        let rules = String::from_utf8(signed.files()?.remove("policy.cedar").unwrap_or_default())?;
+        ensure!(rules.contains(super::rules::MEMBER_RULES), "it lacks the rules that confine operators and admins");
+
         // A passkey could act for an admin or a client, and is in nobody's enrolment file.
         ensure!(bundle.console().is_none(), "console.toml belongs in a later bundle");
         let roster = String::from_utf8(signed.files()?.remove("roster.toml").unwrap_or_default())?;

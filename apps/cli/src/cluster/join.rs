@@ -67,7 +67,8 @@ impl Join {
         // Keys may have been renewed or sealed since then, and the node may have been stopped for a restore.
         if dir.join(JOINED).try_exists()? {
             let is_same = input::text(&dir.join(JOINED))?.trim() == fingerprint.to_string();
-            ensure!(is_same, UsageError(format!("{} has joined with another file", dir.display())));
+            let advice = "if that cluster was abandoned before it had keys, begin again with round 1";
+            ensure!(is_same, UsageError(format!("{} has joined with another file; {advice}", dir.display())));
             let text =
                 "You have already joined with this file; nothing was changed. Start no node that awaits a restore.";
             return Ok(shown.append_if_success(text).with_members(json!({ "started": false })));
@@ -137,7 +138,9 @@ impl Join {
         };
 
         // A later machine may await a restore even if no backup is visible: the volume may not be mounted yet.
-        let starts = has_unit && node.is_new_cluster && self.certs.is_none();
+        // One that has run may have been stopped for a restore.
+        let has_run = Path::new(packaged::DATA_DIR).join("STOREFILE").exists();
+        let starts = has_unit && !has_run && node.is_new_cluster && self.certs.is_none();
         let output = output.append_if_success(&report).with_members(json!({ "started": starts }));
         let check = NextStep::new(Actor::AnyOperator, "when all nodes run, check them").command("tally cluster check");
         if !starts && node.is_new_cluster && !node.has_backups {

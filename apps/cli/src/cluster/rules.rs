@@ -10,7 +10,7 @@ use tally_cli_support::bundle;
 use tally_policy::{Bundle, Files};
 use tally_policy_tools::Review;
 
-const MEMBER_RULES: &str = r#"
+pub const MEMBER_RULES: &str = r#"
 // Every client may read the status, prune its machine's backups and propose a signed bundle, without a rule.
 @id("node-operators-freeze")
 permit (principal in Group::"node-operators", action == Action::"freeze", resource)

@@ -85,6 +85,10 @@ impl Member {
         ensure!(chain.first_details.spki_sha256 == key, "the certificate of {name} is for another key");
         verify_chain(&identity, chain, &file.ca)
             .with_context(|| format!("nodes would refuse the certificate of {name}"))?;
+        if identity.tls.cert.exists() {
+            let kept = verify_chain(&identity, &CertChain::read(&identity.tls.cert)?, &file.ca);
+            kept.with_context(|| format!("nodes would refuse {}; remove it", identity.tls.cert.display()))?;
+        }
         Ok(Self { identity, certificate: chain.text()?, profile: dir.join(PROFILE), is_admitted: true })
     }
 

@@ -34,9 +34,9 @@ pub fn unlisted(active: &Roster, cards: &[PathBuf]) -> anyhow::Result<Vec<Roster
     Ok(clients)
 }
 
-/// Whether a rule names the operators' group. Otherwise nothing would confine their clients.
+/// Whether a `forbid` rule names the operators' group. Otherwise nothing would confine their clients.
 pub fn has_group(files: &Files) -> bool {
-    let group = format!("Group::\"{OPERATOR_GROUP}\"");
+    let group = format!("\nforbid (principal in Group::\"{OPERATOR_GROUP}\"");
     files.get("policy.cedar").is_some_and(|rules| String::from_utf8_lossy(rules).contains(&group))
 }
 
