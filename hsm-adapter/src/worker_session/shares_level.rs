@@ -5,8 +5,9 @@ pub mod format;
 pub mod lookup;
 
 use super::{PROBE, WorkerSession};
-use crate::fault::{Fault, FaultClass, confirm_refusal};
+use crate::fault::{Fault, FaultClass, code_name, confirm_refusal};
 use crate::keys::Key;
+use cryptoki::error::RvError;
 use format::{Context, OaepHash, PublicKeys};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -55,14 +56,26 @@ impl OperatorKeys {
         match &opened {
             Ok(_) => self.decryption_failed.store(false, Ordering::Relaxed),
             Err(fault) if fault.error == HsmError::Integrity => {}
-            Err(_) => {
-                self.decryption_failed.store(true, Ordering::Relaxed);
-                if lookup::operator_keys(worker).is_ok_and(|now| now.public.fingerprint != self.public.fingerprint) {
+            Err(fault) => {
+                let has_failed_before = self.decryption_failed.swap(true, Ordering::Relaxed);
+                if self.is_replaced(worker) || (has_failed_before && self.is_deleted(worker, fault)) {
                     return Err(HsmError::KeyNotFound { detail: "`sealing_key` that it had at startup".into() }.into());
                 }
             }
         }
         opened
+    }
+
+    fn is_replaced(&self, worker: &WorkerSession) -> bool {
+        lookup::operator_keys(worker).is_ok_and(|now| now.public.fingerprint != self.public.fingerprint)
+    }
+
+    /// NetHSM's module finds a deleted key in its cache, and only then calls the handle invalid. A lost session would
+    /// have the same effect on the identity key.
+    fn is_deleted(&self, worker: &WorkerSession, fault: &Fault) -> bool {
+        let invalid_handle = code_name(RvError::KeyHandleInvalid);
+        matches!(&fault.error, HsmError::Device { code, .. } if *code == invalid_handle)
+            && worker.sign(&self.public.identity, PROBE).is_ok()
     }
 
     /// Health check of the RSA key. It costs the device nothing unless the last decryption has failed.
@@ -81,10 +94,17 @@ pub fn self_test(worker: &WorkerSession) -> Result<VerifyingKey, Fault> {
     match confirm_refusal(|| keys.seal(worker, PROBE_CONTEXT, PROBE), sign) {
         Err(refusal) if refusal.class == FaultClass::Refused => {
             keys.hash = OaepHash::Sha1;
-            keys.seal(worker, PROBE_CONTEXT, PROBE)?
+            keys.seal(worker, PROBE_CONTEXT, PROBE)?;
+
+            // Only now is the device known to decrypt, so the refusal may have been a passing fault.
+            keys.hash = OaepHash::Sha256;
+            if keys.seal(worker, PROBE_CONTEXT, PROBE).is_err() {
+                keys.hash = OaepHash::Sha1;
+                keys.decryption_failed.store(false, Ordering::Relaxed);
+            }
         }
-        outcome => outcome?,
-    };
+        outcome => drop(outcome?),
+    }
     Ok(worker.shared.operator_keys.get_or_init(|| keys).public.identity.clone())
 }
 

@@ -158,6 +158,20 @@ fn a_deleted_or_replaced_rsa_key_is_not_found() {
 }
 
 #[test]
+fn a_deleted_rsa_key_that_the_module_still_lists_is_not_found() {
+    let fixture = small_device();
+    let hsm = fixture.connect();
+    let sealed = wait(hsm.seal(ID, Vec::new(), SecretBytes::new(vec![1]))).unwrap();
+
+    fixture.set_faults("C_DecryptInit rv=0x60 count=1");
+    assert_eq!(wait(hsm.unseal(ID, Vec::new(), sealed.clone())).unwrap().expose(), [1]);
+
+    fixture.set_faults("C_DecryptInit rv=0x60");
+    let error = wait(hsm.unseal(ID, Vec::new(), sealed)).err();
+    assert!(matches!(error, Some(HsmError::KeyNotFound { .. })), "{error:?}");
+}
+
+#[test]
 fn an_unusable_rsa_key_is_a_fault_until_it_decrypts_again() {
     let fixture = small_device();
     let hsm = fixture.connect();

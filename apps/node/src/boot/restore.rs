@@ -208,9 +208,13 @@ async fn request_key(config: &Config, hsm: &dyn Hsm) -> anyhow::Result<PrivateKe
     let path = config.data_dir.join(REQUEST_FILE);
     let decrypted =
         hsm.unseal(SEALING_KEY, REQUEST_FILE.into(), tally_backup_dir::read(&path, KEY_FILE_MAX_BYTES)?).await;
-    let advice =
-        || format!("the HSM cannot decrypt {}; remove that file and create a new restore request", path.display());
-    Ok(PrivateKey::from_pkcs8(&decrypted.with_context(advice)?)?)
+    // A new request needs a new grant, for which the custodians must meet again.
+    let advice = match &decrypted {
+        Err(HsmError::Integrity | HsmError::KeyNotFound { .. }) => "remove that file and create a new restore request",
+        _ => "keep that file, check the HSM, and try again",
+    };
+    let decrypted = decrypted.with_context(|| format!("the HSM cannot decrypt {}; {advice}", path.display()))?;
+    Ok(PrivateKey::from_pkcs8(&decrypted)?)
 }
 
 #[cfg(test)]

@@ -96,13 +96,13 @@ impl ShareHealth {
         own.get(key).is_none_or(|test| test.next <= Instant::now())
     }
 
-    /// Records the result of a test. If the HSM did not respond, the previous state stays.
+    /// Records the result of a test. If the HSM did not respond, a lost share stays lost, and any other becomes unknown.
     pub fn record_test(&self, key: &KeyName, found: Option<ShareState>) {
         let next =
             Instant::now() + if found == Some(ShareState::Opens) { RETEST_INTERVAL } else { timings().share_retry };
         let mut own = self.own.write();
         let before = own.get(key).and_then(|test| test.state);
-        let state = found.or(before);
+        let state = found.or(before.filter(|state| state.is_lost()));
         own.insert(key.clone(), ShareTest { state, next });
         if state == before {
             return;
@@ -115,6 +115,22 @@ impl ShareHealth {
             }
             Some(_) if before.is_some() => tracing::info!(key = %key, "this node's share can be decrypted again"),
             _ => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_share_that_cannot_be_tested_is_not_reported_as_intact() {
+        let key = KeyName::parse("hot").unwrap();
+        for (before, after) in [(ShareState::Opens, None), (ShareState::Damaged, Some(ShareState::Damaged))] {
+            let health = ShareHealth::default();
+            health.record_test(&key, Some(before));
+            health.record_test(&key, None);
+            assert_eq!(health.own(&key), after);
         }
     }
 }
