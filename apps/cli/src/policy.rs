@@ -28,6 +28,7 @@ pub use diff::printable;
 pub use enrol::{FIRST_GROUPS, FIRST_RULES};
 pub use fetch::{ActiveBundle, Fetch};
 pub use init::FIRST_HEADER;
+pub use nodes::operator::is_client_of;
 pub use review::text as review_text;
 pub use show::header_lines;
 pub use sign::validity;

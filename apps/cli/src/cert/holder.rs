@@ -22,6 +22,8 @@ pub const ENROLMENT_FILE: &str = "card.toml";
 pub struct NodeToml {
     pub cluster: ClusterId,
     pub name: NodeName,
+    #[serde(default)]
+    pub data_dir: PathBuf,
     pub tls: TlsFiles,
     pub policy: Option<toml::Table>,
     pub recovery: Option<RecoveryToml>,

@@ -10,6 +10,7 @@ use tally_cli_support::output::{CommandOutput, Progress};
 use tally_cli_support::profile::ProfileArg;
 use tally_client::{Client, Exit, NodeInfo, PeerInfo};
 use tally_domain::health::{Finding, FindingKind};
+use tally_domain::roster::NodeRole;
 
 /// Half the interval of heartbeats, which bring the news that the check waits for.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -70,6 +71,12 @@ fn link(survey: &Survey<'_>, node: &NodeInfo, peer: &PeerInfo) -> Option<Finding
         let message = format!("{from} is too old to test its links and backups");
         return Some(Finding::critical(FindingKind::Other, from.as_str(), message, "upgrade it"));
     };
+    if !answers && calls_nobody(survey, node) {
+        let message = format!("{from} cannot call any of its peers, although they run");
+        let remedy = "check its name resolution and its outgoing firewall";
+        return Some(Finding::critical(FindingKind::Unreachable, from.as_str(), message, remedy));
+    }
+
     let (message, remedy) = if !answers {
         (format!("{to} does not answer {from} at {}", peer.address), "check the node, its address and the firewalls")
     } else if peer.fenced || peer.clock_offset_ms.is_none() {
@@ -82,6 +89,12 @@ fn link(survey: &Survey<'_>, node: &NodeInfo, peer: &PeerInfo) -> Option<Finding
     Some(Finding::critical(FindingKind::Unreachable, to.as_str(), message, remedy))
 }
 
+/// Whether the node fails to call each of several peers that this machine has just reached.
+fn calls_nobody(survey: &Survey<'_>, node: &NodeInfo) -> bool {
+    let Some(peers) = survey.answers.get(&node.node) else { return false };
+    peers.len() > 1 && peers.iter().all(|(peer, answers)| !answers && survey.answers.contains_key(peer))
+}
+
 fn versions(nodes: &[&NodeInfo]) -> Option<Finding> {
     let first = nodes.first()?;
     let other = nodes.iter().find(|node| node.version != first.version)?;
@@ -92,7 +105,10 @@ fn versions(nodes: &[&NodeInfo]) -> Option<Finding> {
 async fn backups(client: Client, node: &NodeInfo) -> Option<Finding> {
     let problem = match client.test_backups().await {
         Err(error) => error.to_string(),
-        Ok(backups) if backups.recovery_key.is_none() => "it has no [recovery] in its configuration".into(),
+        Ok(backups) if backups.recovery_key.is_none() => match node.role {
+            NodeRole::Witness => return None,
+            NodeRole::Signer => "it has no [recovery] in its configuration".into(),
+        },
         Ok(backups) if backups.is_healthy() => return None,
         Ok(backups) => backups.faults.into_iter().next().unwrap_or("`tally recovery status` has the reason".into()),
     };

@@ -1,6 +1,7 @@
 //! The cluster file: the first bundle, the CA and all certificates. Its author, the coordinator, is not trusted.
 
 use super::fingerprint::Fingerprint;
+use crate::enrolment::ADMIN_GROUP;
 use crate::policy::printable;
 use anyhow::{Context as _, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -17,6 +18,9 @@ use tally_policy::{BUNDLE_MAX_BYTES, Bundle, SignedBundle, Trust};
 use x509_cert::der::pem::{LineEnding, encode_string};
 
 const LABEL: &str = "TALLY CLUSTER V1";
+
+/// The name to which the CA's holder answers.
+const CA_NAME: &str = "ca";
 
 /// Fits the largest bundle and its certificates as Base64 in UTF-16.
 const FILE_MAX_BYTES: u64 = 3 * BUNDLE_MAX_BYTES as u64;
@@ -55,16 +59,32 @@ impl ClusterFile {
         signed.signers(bundle.admins())?;
 
         // Cedar has no block comments, and no string can span this text, so it is in force wherever it appears.
-        let rules = String::from_utf8(signed.files()?.remove("policy.cedar").unwrap_or_default())?;
+        let mut files = signed.files()?;
+        let rules = String::from_utf8(files.remove("policy.cedar").unwrap_or_default())?;
         ensure!(rules.contains(super::rules::MEMBER_RULES), "it lacks the rules that confine operators and admins");
 
-        // A passkey could act for an admin or a client, and is in nobody's enrolment file.
+        // Passkeys and approvers' keys are in nobody's enrolment file, so nobody would notice a swapped one.
         ensure!(bundle.console().is_none(), "console.toml belongs in a later bundle");
-        let roster = String::from_utf8(signed.files()?.remove("roster.toml").unwrap_or_default())?;
+        ensure!(!files.contains_key("groups.toml"), "groups.toml belongs in a later bundle");
+        let roster = String::from_utf8(files.remove("roster.toml").unwrap_or_default())?;
         for part in toml::from_str::<toml::Table>(&roster)?.keys() {
             ensure!(ROSTER_PARTS.contains(&part.as_str()), "the roster must not have `{part}`");
         }
-        Ok(Self { signed, bundle, ca, members })
+
+        let file = Self { signed, bundle, ca, members };
+        file.check_names()?;
+        Ok(file)
+    }
+
+    /// Each name must stand for one member, or a person would answer the roll call for an entry that is not theirs.
+    fn check_names(&self) -> anyhow::Result<()> {
+        let roster = self.bundle.roster();
+        for client in &roster.clients {
+            let id = client.id.as_str();
+            let is_taken = id == CA_NAME || roster.nodes.iter().any(|node| node.name.as_str() == id);
+            ensure!(!is_taken, "the client {id} has the name of a node or of the CA");
+        }
+        self.bundle.admins().names().into_iter().try_for_each(|name| self.check_only_group(name, ADMIN_GROUP))
     }
 
     /// What a machine trusts when it joins a running cluster.
@@ -124,7 +144,13 @@ impl ClusterFile {
         let listed = self.bundle.admins().keys_by_name().remove(name).unwrap_or_default();
         let is_own = listed.len() == 1 && listed.contains(key.to_string().as_str());
         ensure!(is_own, UsageError(format!("the cluster file omits or changes the admin {name}; do not use it")));
-        self.check_only_group(name, crate::enrolment::ADMIN_GROUP)
+        self.check_only_group(name, ADMIN_GROUP)
+    }
+
+    pub fn check_not_admin(&self, name: &str) -> anyhow::Result<()> {
+        let is_admin = self.bundle.admins().names().contains(name);
+        ensure!(!is_admin, "the file lists an admin {name}, but you have no admin's key; do not use it");
+        Ok(())
     }
 
     /// The rule that confines an operator's or admin's client applies only through its group.

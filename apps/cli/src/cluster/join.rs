@@ -30,6 +30,9 @@ const JOINED: &str = "cluster.fingerprint";
 /// The trust anchor of `tally audit verify`, and the predecessor of the admins' next bundle.
 const FIRST_BUNDLE: &str = "first.bundle";
 
+/// The steps after some members have joined with a file that the others refuse.
+const START_AGAIN: &str = "docs/reference/setup-commands.md#start-again";
+
 /// `tally cluster join`
 #[derive(Debug, clap::Args)]
 pub struct Join {
@@ -67,7 +70,7 @@ impl Join {
         // Keys may have been renewed or sealed since then, and the node may have been stopped for a restore.
         if dir.join(JOINED).try_exists()? {
             let is_same = input::text(&dir.join(JOINED))?.trim() == fingerprint.to_string();
-            let advice = "if that cluster was abandoned before it had keys, begin again with round 1";
+            let advice = format!("if that setup was abandoned before it had keys, see {START_AGAIN}");
             ensure!(is_same, UsageError(format!("{} has joined with another file; {advice}", dir.display())));
             let text =
                 "You have already joined with this file; nothing was changed. Start no node that awaits a restore.";
@@ -138,10 +141,15 @@ impl Join {
         };
 
         // A later machine may await a restore even if no backup is visible: the volume may not be mounted yet.
-        // One that has run may have been stopped for a restore.
-        let has_run = Path::new(packaged::DATA_DIR).join("STOREFILE").exists();
-        let starts = has_unit && !has_run && node.is_new_cluster && self.certs.is_none();
+        let starts = has_unit && !node.has_store && node.is_new_cluster && self.certs.is_none();
         let output = output.append_if_success(&report).with_members(json!({ "started": starts }));
+        if node.has_store {
+            return Ok(output.append_if_success(&format!(
+                "The node was not started, because it already has a store. Start it unless it awaits a restore. If \
+                 the store is that of an abandoned setup, see {START_AGAIN}."
+            )));
+        }
+
         let check = NextStep::new(Actor::AnyOperator, "when all nodes run, check them").command("tally cluster check");
         if !starts && node.is_new_cluster && !node.has_backups {
             let start = NextStep::new(Actor::Operator(node.name.clone()), "start the node");

@@ -16,6 +16,7 @@ use tally_domain::{Digest, NodeName};
 use tally_policy::{Bundle, SignedBundle, Trust};
 
 const BUNDLE: &str = "pinned.bundle";
+const STORE: &str = "tally.db";
 
 /// `tally node pin`
 #[derive(Debug, clap::Args)]
@@ -38,6 +39,8 @@ pub struct Pinned {
     pub is_new_cluster: bool,
     /// Whether a former machine has left backups to restore.
     pub has_backups: bool,
+    /// Whether the node has run before, or its data directory is another node's.
+    pub has_store: bool,
 }
 
 impl Pin {
@@ -92,9 +95,11 @@ pub fn write(dir: &Path, signed: &SignedBundle, bundle: &Bundle) -> anyhow::Resu
     let is_new_cluster = bundle.roster().earlier.is_empty();
     let backups = config.recovery.and_then(|section| BackupDir::at(&dir.join(section.backup_dir)).list().ok());
     let has_backups = !is_new_cluster && backups.is_some_and(|files| !files.is_empty());
+    let has_store = dir.join(config.data_dir).join(STORE).exists();
+
     let text = format!("{name} will start with bundle version {version}, {pinned}");
     let output = CommandOutput::success(text, json!({ "config": file, "pinned": pinned, "version": version }));
-    Ok((output, Pinned { name, config: file, is_new_cluster, has_backups }))
+    Ok((output, Pinned { name, config: file, is_new_cluster, has_backups, has_store }))
 }
 
 fn lists_node(roster: &Roster, enrolment: &Enrolment) -> bool {

@@ -39,7 +39,8 @@ pub fn refuse(dir: &Path, differences: &[&str]) -> Result<(), UsageError> {
     }
     Err(UsageError(format!(
         "{} was set up with a different {}, and is never overwritten. Pass the same options as before. Only if it has \
-         never joined a cluster, you can empty the directory and start again",
+         never joined a cluster, you can empty the directory and start again; otherwise see \
+         docs/reference/setup-commands.md#start-again",
         dir.display(),
         differences.join(", ")
     )))

@@ -1,11 +1,14 @@
 //! `tally cluster join` with a dishonest coordinator, and the two bundles that replace a node.
 
 use crate::world::{RunResult, Stub, TestEnv};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use prost::Message as _;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use tally_domain::Digest;
 use tally_domain::dsse::SigningKey;
+use tally_domain::{Digest, UnixMillis};
+use tally_policy::{SignedBundle, Validity};
 
 const MEMBERS: [&str; 5] = ["node-1", "node-2", "node-3", "alice", "ops"];
 const NAMES: &str = "--cluster prod --tenant acme";
@@ -66,6 +69,29 @@ impl Site {
         for (name, text) in self.ok(&format!("policy show {bundle}"))["files"].as_object().unwrap() {
             self.put(&format!("{dir}/{name}"), text.as_str().unwrap());
         }
+    }
+
+    /// Writes the file `forged`, as a coordinator would who has changed `tally`.
+    fn forge(&self, file: &str, edit: impl Fn(String) -> String) {
+        #[derive(prost::Message)]
+        struct Body {
+            #[prost(bytes = "vec", tag = "1")]
+            bundle: Vec<u8>,
+            #[prost(bytes = "vec", repeated, tag = "2")]
+            chains: Vec<Vec<u8>>,
+        }
+        let good = self.text("good");
+        let lines: Vec<_> = good.lines().collect();
+        let [begin, block @ .., end] = lines.as_slice() else { panic!("{good}") };
+        let mut body = Body::decode(BASE64_STANDARD.decode(block.concat()).unwrap().as_slice()).unwrap();
+
+        let honest = SignedBundle::from_bytes(&body.bundle).unwrap();
+        let mut files = honest.files().unwrap();
+        let text = String::from_utf8(files.remove(file).unwrap_or_default()).unwrap();
+        files.insert(file.into(), edit(text).into());
+        let validity = Validity { not_before: UnixMillis(0), not_after: UnixMillis(1) };
+        body.bundle = SignedBundle::pack(&files, None, validity).unwrap().to_bytes();
+        self.put("forged", format!("{begin}\n{}\n{end}\n", BASE64_STANDARD.encode(body.encode_to_vec())));
     }
 
     fn text(&self, name: &str) -> String {
@@ -152,6 +178,42 @@ fn a_swapped_key_address_or_ca_is_refused_by_its_owner() {
 
     site.ok("cert authority false-ca --cluster prod");
     assert_noticed("authority", "false-ca", "alice", "ca", "CA differs");
+}
+
+#[test]
+fn a_coordinator_cannot_add_a_key_under_a_members_name_or_drop_their_confinement() {
+    let site = Site::new();
+    let key = SigningKey::ed25519(&[83; 32]).verifying_key();
+    let admin = |name: &str| format!("\n[[admin]]\nname = \"{name}\"\nkeys = [\"{key}\"]\n");
+    let assert_refused = |who: &str, phrase: &str| {
+        site.assert_refused(&format!("cluster join forged {who} --dry-run"), phrase);
+    };
+
+    for name in ["ops", "node-1", "node-1-operator", "ca"] {
+        site.forge("roster.toml", |roster| roster + &admin(name));
+        assert_refused("alice", "must be policy-admins");
+    }
+    site.forge("roster.toml", |roster| roster.replace("[\"operators\"]", "[\"policy-admins\"]") + &admin("ops"));
+    assert_refused("ops", "you have no admin's key");
+
+    site.forge("roster.toml", |roster| roster.replace("id = \"ops\"", "id = \"ca\""));
+    assert_refused("alice", "the name of a node or of the CA");
+
+    site.forge("groups.toml", |_| String::new());
+    assert_refused("alice", "groups.toml belongs in a later bundle");
+
+    site.forge("policy.cedar", |rules| rules.replace("unless { action == Action::\"freeze\" }", "unless { true }"));
+    assert_refused("alice", "lacks the rules that confine");
+}
+
+#[test]
+fn a_node_that_has_a_store_is_not_advised_to_start() {
+    let site = Site::new();
+    site.put("node-1/data/tally.db", "a store");
+    let advises_start =
+        |who: &str| site.ok(&join("good", who, &site.fingerprint("good"))).to_string().contains("start the node");
+    assert!(!advises_start("node-1"));
+    assert!(advises_start("node-3"));
 }
 
 #[test]

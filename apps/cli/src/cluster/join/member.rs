@@ -4,6 +4,7 @@ use crate::cert::holder::{CONFIG, PROFILE, TlsIdentity};
 use crate::cert::install::verify_chain;
 use crate::cluster::file::ClusterFile;
 use crate::enrolment::{Entry, OPERATOR_GROUP};
+use crate::policy::is_client_of;
 use crate::setup::{ADMIN_KEY, OPERATOR_DIR, client};
 use anyhow::{Context as _, bail, ensure};
 use std::path::{Path, PathBuf};
@@ -35,6 +36,8 @@ pub fn check_all(dir: &Path, file: &ClusterFile, certs: Option<&Path>) -> anyhow
     file.check_client(&own)?;
     if dir.join(ADMIN_KEY).exists() {
         file.check_admin(own.id.as_str(), &keyfile::read(&dir.join(ADMIN_KEY))?.verifying_key())?;
+    } else if certs.is_none() {
+        file.check_not_admin(own.id.as_str())?;
     }
     Ok(vec![Member::check(dir, own.id.as_str(), file, certs)?])
 }
@@ -52,6 +55,8 @@ fn check_machine(dir: &Path, file: &ClusterFile, certs: Option<&Path>) -> anyhow
 
     let dir = dir.join(OPERATOR_DIR);
     if !dir.join(PROFILE).exists() {
+        let is_invented = certs.is_none() && roster.clients.iter().any(|client| is_client_of(name, client));
+        ensure!(!is_invented, "the file lists an operator's client for {name}, but this machine has none");
         return Ok(vec![member]);
     }
     let own = client::roster_entry(&dir)?;

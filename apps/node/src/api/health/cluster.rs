@@ -35,10 +35,17 @@ pub fn peers(node: &Node) -> Vec<Finding> {
     let name = node.name();
     let now = now();
     let bundle = node.bundle();
+    let others: Vec<_> = bundle.roster().nodes.iter().filter(|peer| peer.name != *name).collect();
+    if others.len() > 1 && others.iter().all(|peer| node.peers.status(&peer.name).is_one_way()) {
+        let message = format!("every peer calls {name}, but it can call none of them back");
+        let remedy = "check its name resolution and its outgoing firewall";
+        return vec![Finding::critical(FindingKind::Unreachable, name.as_str(), message, remedy)];
+    }
+
     let mut found = Vec::new();
     let mut silent = Vec::new();
     let mut offsets = Vec::new();
-    for RosterNode { name: peer, address, .. } in bundle.roster().nodes.iter().filter(|peer| peer.name != *name) {
+    for RosterNode { name: peer, address, .. } in others {
         let status = node.peers.status(peer);
         if status.reachable {
             offsets.extend(status.incarnation.map(|_| status.clock_offset_ms));
