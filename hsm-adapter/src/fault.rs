@@ -62,15 +62,21 @@ impl Fault {
     }
 }
 
-/// Runs a call that an HSM's policy may forbid with any code. An ambiguous error counts as a refusal only if `control`,
-/// a similar call, works and the error then returns. A passing fault therefore does not switch a feature off.
+/// How often an ambiguous error must return to count as a refusal. A busy CloudHSM fails calls at random with
+/// `CKR_FUNCTION_FAILED`, and a wrong verdict leaves a signing key without a backup for good.
+const REFUSAL_CONFIRMATIONS: usize = 6;
+
+/// Runs a call that an HSM's policy may forbid with any code. An ambiguous error counts as a refusal only if it keeps
+/// returning while `control`, a similar call, keeps working. A passing fault therefore does not switch a feature off.
 pub fn confirm_refusal<T>(
     call: impl Fn() -> Result<T, Fault>,
-    control: impl FnOnce() -> Result<(), Fault>,
+    control: impl Fn() -> Result<(), Fault>,
 ) -> Result<T, Fault> {
-    match call() {
-        Err(fault) if fault.is_ambiguous() => control()?,
-        outcome => return outcome,
+    for _ in 0..REFUSAL_CONFIRMATIONS {
+        match call() {
+            Err(fault) if fault.is_ambiguous() => control()?,
+            outcome => return outcome,
+        }
     }
     call().map_err(|fault| if fault.is_ambiguous() { Fault { class: FaultClass::Refused, ..fault } } else { fault })
 }

@@ -102,7 +102,7 @@ impl Pkcs11Hsm {
         let identity = worker.run(&step(), |worker, _| worker.identity())?;
         // At the level `shares`, reading the identity has tested both keys.
         if !shared.level.is_shares() {
-            worker.run(&step(), |worker, _| check_keys(worker, progress))?;
+            check_keys_patiently(&mut worker, progress)?;
             let probed = worker.run(&step(), |worker, _| capabilities(worker))?;
             shared.capabilities.get_or_init(|| probed);
         }
@@ -335,6 +335,17 @@ fn probe_health(worker: &mut WorkerSession, op_deadline: &OpDeadline, new_sessio
 fn pin_state(worker: &WorkerSession) -> Result<PinState, Fault> {
     let token = worker.token();
     Ok(token.pin_state(&token.info()?))
+}
+
+/// A worker retries only until its deadline, which a check of many keys outlasts.
+fn check_keys_patiently(worker: &mut WorkerSession, progress: &dyn Fn()) -> Result<(), Fault> {
+    let first = next_step("connecting", progress);
+    match worker.run(&first, |worker, _| check_keys(worker, progress)) {
+        Err(fault) if matches!(fault.error, HsmError::Device { .. }) && Instant::now() >= first.expires_at => {
+            worker.run(&next_step("connecting", progress), |worker, _| check_keys(worker, progress))
+        }
+        outcome => outcome,
+    }
 }
 
 fn check_keys(worker: &WorkerSession, progress: &dyn Fn()) -> Result<(), Fault> {

@@ -71,6 +71,9 @@ fn a_passing_fault_is_taken_neither_for_a_habit_nor_for_a_bad_file() {
     let hsm = device.start().unwrap();
     device.faults.set("C_WrapKey rv=0x5 count=2");
     RECOVERY.create(&hsm, HomeKey::Signing(ObjectId([1; 16]), P256)).unwrap();
+    // A busy HSM fails the call twice, and serves the control between them.
+    device.faults.set("C_WrapKey rv=0x6 count=1\nC_WrapKey rv=0x6 skip=1 count=1");
+    RECOVERY.create(&hsm, HomeKey::Signing(ObjectId([2; 16]), P256)).unwrap();
 
     wait(hsm.create_one_time_key(OneTimeKeyId([1; 32]), P256)).unwrap();
     let source = wrap_for(&wait(hsm.one_time_keys()).unwrap()[0], P256);
