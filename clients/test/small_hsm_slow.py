@@ -1,4 +1,4 @@
-"""Nodes at the HSM level `shares` whose devices take 600 ms for each signature, under load and random kills.
+"""Nodes at the HSM level `shares` whose devices take 600 ms for each signature or decryption, under load and random kills.
 
 Usage: P11FAULT=libp11fault.so [TALLY_SLOW_HSM_SEED=N] python small_hsm_slow.py PROGRAMS EMPTY_FOLDER
 """
@@ -28,6 +28,10 @@ STEADY_REQUESTS = 40
 KILLS_PER_NODE = 2
 # About as long as a start takes on the slow device, so that the second kill can hit any of its steps.
 START_SECONDS = 8
+# More decryptions than a device could do within its timeout.
+BURST_REQUESTS = 20
+# The test of the share after a start, and its first use.
+DECRYPTIONS_AFTER_A_START = 2
 # Leaves processor time for the nodes.
 REQUEST_PAUSE_SECONDS = 0.3
 
@@ -74,7 +78,7 @@ def move_to_slow_devices(cluster: MixedCluster) -> None:
         add_key_pairs(real)
         variables = real.variables | {"P11FAULT_MODULE": str(real.module), "P11FAULT_FILE": str(rules)}
         cluster.move(node, Token(real.folder, Path(os.environ["P11FAULT"]), variables), SHARES)
-    rules.write_text("habit slow-signatures 600\n")
+    rules.write_text("habit slow-signatures 600\nC_Decrypt delay_ms=600\n")
 
 
 def identity_signatures(status: Any) -> Any:
@@ -107,6 +111,19 @@ def steady_load_needs_few_checkpoints(cluster: MixedCluster, load: Load) -> None
         assert 0 < count <= limit
 
 
+def burst_after_a_start_decrypts_the_share_once(cluster: MixedCluster) -> None:
+    node = NODES[0]
+    cluster.kill(node)
+    cluster.restart(node)
+    cluster.wait_until_ready()
+    with ThreadPoolExecutor(BURST_REQUESTS) as pool:
+        list(pool.map(cluster.sign_at, [node] * BURST_REQUESTS))
+
+    [status] = (status for status in healthy_devices(cluster) if status["node"] == node)
+    [decryptions] = (row for row in status["hsm"]["latencies"] if row["operation"] == "opening")
+    assert decryptions["count"] <= DECRYPTIONS_AFTER_A_START, decryptions
+
+
 def kills_fence_nobody(cluster: MixedCluster, load: Load, generator: random.Random) -> None:
     victims = list(NODES * KILLS_PER_NODE)
     generator.shuffle(victims)
@@ -131,6 +148,7 @@ def main() -> None:
         move_to_slow_devices(cluster)
         cluster.start()
         cluster.create_key("notes")
+        burst_after_a_start_decrypts_the_share_once(cluster)
 
         load = Load(cluster)
         with load.running():

@@ -153,7 +153,7 @@ impl Core {
             audit_log: audit_log::AuditLog::new(store.clone(), archive.clone()),
             archive,
             disk: disk_monitor::DiskMonitor::new(store.io_state().clone()),
-            keys: Keys::load(&*store)?,
+            keys: Keys::load(&*store, config.hsm.level)?,
             hsm_keys: HsmKeys::load(&*store)?,
             freezes: Freezes::load(&*store)?,
             retirements: KeyRetirements::load(&*store)?,

@@ -93,6 +93,8 @@ pub async fn maintain(ctx: Arc<SharesContext>) {
                 // A small device does one thing at a time, and a pass takes minutes. Leave half of its time to signing.
                 if ctx.config.hsm.level == HsmLevel::Shares {
                     tokio::time::sleep(started.elapsed()).await;
+                    // The whole pass may take longer than a task that counts as stalled.
+                    ctx.metrics.count_round(Task::Shares);
                 }
             }
         }

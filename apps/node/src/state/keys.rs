@@ -3,11 +3,12 @@
 
 use crate::net::wire::reply;
 use crate::telemetry::causes::tampered;
+use futures_util::future::OptionFuture;
 use parking_lot::RwLock;
 use std::collections::HashMap;
 use std::sync::Arc;
 use tally_domain::key::{KeyRecord, KeyState};
-use tally_domain::{Epoch, KeyName, NodeName, Reason, Refusal, Scheme, SecretBytes};
+use tally_domain::{Epoch, HsmLevel, KeyName, NodeName, Reason, Refusal, Scheme, SecretBytes};
 use tally_mpc::{BareShare, KeyShare, Pairings};
 use tally_ports::hsm::{Hsm, HsmError, SealingKeyId};
 use tally_ports::store::{EpochState, Store};
@@ -32,6 +33,9 @@ pub struct Keys {
     shares: RwLock<HashMap<KeyName, Option<DecryptedShare>>>,
     /// The native ECDSA engine's pairings. They serve all keys, and must be renewed for a key's new shares.
     pairings: Arc<Pairings>,
+    /// At the HSM level `shares`, held while a share is decrypted for the cache. Requests then wait here, because a
+    /// long queue at a slow device would make it look hung.
+    small_device: Option<tokio::sync::Mutex<()>>,
 }
 
 impl Keys {
@@ -39,8 +43,8 @@ impl Keys {
     ///
     /// # Errors
     /// When a stored record cannot be read.
-    pub fn load(store: &dyn Store) -> Result<Self, Refusal> {
-        let keys = Self::default();
+    pub fn load(store: &dyn Store, level: HsmLevel) -> Result<Self, Refusal> {
+        let keys = Self { small_device: (level == HsmLevel::Shares).then(Default::default), ..Self::default() };
         for row in store.keys()? {
             let record = KeyRecord::from_bytes(&row.record).map_err(tampered("a key's record"))?;
             keys.put(record, row.state);
@@ -133,11 +137,15 @@ impl Keys {
         store: &dyn Store,
         hsm: &dyn Hsm,
     ) -> Result<Arc<KeyShare>, Refusal> {
-        match self.shares.read().get(&record.name) {
-            Some(None) => return Err(Reason::KeyRetired.into()),
-            Some(Some((epoch, share))) if *epoch == record.epoch => return Ok(share.clone()),
-            Some(Some(_)) | None => {}
+        if let Some(share) = self.cached_share(record)? {
+            return Ok(share);
         }
+
+        let _turn = OptionFuture::from(self.small_device.as_ref().map(tokio::sync::Mutex::lock)).await;
+        if let Some(share) = self.cached_share(record)? {
+            return Ok(share);
+        }
+
         let share = Arc::new(self.unseal(record, me, store, hsm).await?);
         let mut shares = self.shares.write();
         // Do not cache a share that was replaced or retired while the HSM decrypted it.
@@ -147,6 +155,14 @@ impl Keys {
         }
         shares.insert(record.name.clone(), Some((record.epoch, share.clone())));
         Ok(share)
+    }
+
+    fn cached_share(&self, record: &KeyRecord) -> Result<Option<Arc<KeyShare>>, Refusal> {
+        match self.shares.read().get(&record.name) {
+            Some(None) => Err(Reason::KeyRetired.into()),
+            Some(Some((epoch, share))) if *epoch == record.epoch => Ok(Some(share.clone())),
+            Some(Some(_)) | None => Ok(None),
+        }
     }
 
     /// Drops the decrypted share of a retired key, including one that the HSM is decrypting now. A running session
