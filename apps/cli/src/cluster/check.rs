@@ -72,7 +72,7 @@ fn link(survey: &Survey<'_>, node: &NodeInfo, peer: &PeerInfo) -> Option<Finding
         return Some(Finding::critical(FindingKind::Other, from.as_str(), message, "upgrade it"));
     };
     if !answers && calls_nobody(survey, node) {
-        let message = format!("{from} cannot call any of its peers, although they run");
+        let message = format!("{from} cannot call any of its peers, although they answer others");
         let remedy = "check its name resolution and its outgoing firewall";
         return Some(Finding::critical(FindingKind::Unreachable, from.as_str(), message, remedy));
     }
@@ -89,10 +89,11 @@ fn link(survey: &Survey<'_>, node: &NodeInfo, peer: &PeerInfo) -> Option<Finding
     Some(Finding::critical(FindingKind::Unreachable, to.as_str(), message, remedy))
 }
 
-/// Whether the node fails to call each of several peers that this machine has just reached.
+/// Whether the node fails to call each of its peers, although another node can call each.
 fn calls_nobody(survey: &Survey<'_>, node: &NodeInfo) -> bool {
     let Some(peers) = survey.answers.get(&node.node) else { return false };
-    peers.len() > 1 && peers.iter().all(|(peer, answers)| !answers && survey.answers.contains_key(peer))
+    let answers_another = |peer| survey.answers.values().any(|other| other.get(peer) == Some(&true));
+    peers.iter().all(|(peer, answers)| !answers && answers_another(peer))
 }
 
 fn versions(nodes: &[&NodeInfo]) -> Option<Finding> {

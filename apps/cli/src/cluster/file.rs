@@ -6,6 +6,7 @@ use crate::policy::printable;
 use anyhow::{Context as _, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use prost::Message as _;
+use std::collections::BTreeSet;
 use std::path::Path;
 use tally_cli_support::input;
 use tally_cli_support::output::UsageError;
@@ -79,10 +80,10 @@ impl ClusterFile {
     /// Each name must stand for one member, or a person would answer the roll call for an entry that is not theirs.
     fn check_names(&self) -> anyhow::Result<()> {
         let roster = self.bundle.roster();
-        for client in &roster.clients {
-            let id = client.id.as_str();
-            let is_taken = id == CA_NAME || roster.nodes.iter().any(|node| node.name.as_str() == id);
-            ensure!(!is_taken, "the client {id} has the name of a node or of the CA");
+        let nodes = roster.nodes.iter().map(|node| node.name.as_str());
+        let mut names = BTreeSet::from([CA_NAME]);
+        for name in nodes.chain(roster.clients.iter().map(|client| client.id.as_str())) {
+            ensure!(names.insert(name), "a member has the name of a node or of the CA: {name}");
         }
         self.bundle.admins().names().into_iter().try_for_each(|name| self.check_only_group(name, ADMIN_GROUP))
     }

@@ -38,9 +38,8 @@ pub fn refuse(dir: &Path, differences: &[&str]) -> Result<(), UsageError> {
         return Ok(());
     }
     Err(UsageError(format!(
-        "{} was set up with a different {}, and is never overwritten. Pass the same options as before. Only if it has \
-         never joined a cluster, you can empty the directory and start again; otherwise see \
-         docs/reference/setup-commands.md#start-again",
+        "{} was set up with a different {}, and is never overwritten. Pass options that match its node.toml or \
+         profile.toml. Only if it has never joined a cluster, you can empty the directory and start again",
         dir.display(),
         differences.join(", ")
     )))

@@ -196,8 +196,10 @@ fn a_coordinator_cannot_add_a_key_under_a_members_name_or_drop_their_confinement
     site.forge("roster.toml", |roster| roster.replace("[\"operators\"]", "[\"policy-admins\"]") + &admin("ops"));
     assert_refused("ops", "you have no admin's key");
 
-    site.forge("roster.toml", |roster| roster.replace("id = \"ops\"", "id = \"ca\""));
-    assert_refused("alice", "the name of a node or of the CA");
+    for (name, false_name) in [("\"ops\"", "\"ca\""), ("\"ops\"", "\"node-1\""), ("\"node-3\"", "\"ca\"")] {
+        site.forge("roster.toml", |roster| roster.replace(name, false_name));
+        assert_refused("alice", "the name of a node or of the CA");
+    }
 
     site.forge("groups.toml", |_| String::new());
     assert_refused("alice", "groups.toml belongs in a later bundle");

@@ -36,11 +36,12 @@ pub fn peers(node: &Node) -> Vec<Finding> {
     let now = now();
     let bundle = node.bundle();
     let others: Vec<_> = bundle.roster().nodes.iter().filter(|peer| peer.name != *name).collect();
-    if others.len() > 1 && others.iter().all(|peer| node.peers.status(&peer.name).is_one_way()) {
-        let message = format!("every peer calls {name}, but it can call none of them back");
-        let remedy = "check its name resolution and its outgoing firewall";
-        return vec![Finding::critical(FindingKind::Unreachable, name.as_str(), message, remedy)];
-    }
+    // One node cannot tell its own fault from the same fault at every peer.
+    let one_way_remedy = if others.iter().all(|peer| node.peers.status(&peer.name).is_one_way()) {
+        format!("{name} can call no peer, so check its own DNS and outgoing firewall first; run `tally cluster check`")
+    } else {
+        "open the firewalls between them, or correct the address; see docs/operate/nodes.md".to_owned()
+    };
 
     let mut found = Vec::new();
     let mut silent = Vec::new();
@@ -51,8 +52,7 @@ pub fn peers(node: &Node) -> Vec<Finding> {
             offsets.extend(status.incarnation.map(|_| status.clock_offset_ms));
         } else if status.is_one_way() {
             let message = format!("{peer} calls {name}, but cannot be called back at {address}");
-            let remedy = "open the firewalls between them, or correct the address; see docs/operate/nodes.md";
-            found.push(Finding::critical(FindingKind::Unreachable, peer.as_str(), message, remedy));
+            found.push(Finding::critical(FindingKind::Unreachable, peer.as_str(), message, one_way_remedy.clone()));
         } else if status.last_seen.unwrap_or(node.started_at).plus(SILENCE_MIN_MS) <= now {
             let message = format!("a peer has been unable to reach {peer} for over a minute");
             found.push(Finding::warning(FindingKind::Unreachable, peer.as_str(), message, "check it and its network"));
