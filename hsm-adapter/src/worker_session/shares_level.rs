@@ -47,7 +47,7 @@ impl OperatorKeys {
 
     pub fn open(&self, worker: &WorkerSession, context: Context<'_>, sealed: &[u8]) -> Result<SecretBytes, Fault> {
         let opened = self.public.open(context, sealed, |hash, encrypted| {
-            match worker.with_key(RSA_KEY, |session, key| Ok(session.decrypt(&hash.mechanism(), key, encrypted)?)) {
+            match self.decrypt(worker, hash, encrypted) {
                 // The signature has shown that the data is intact.
                 Err(e) if e.error == HsmError::Integrity => Err(Fault::bad_result("C_Decrypt", "intact data")),
                 outcome => outcome.map(SecretBytes::new),
@@ -56,26 +56,35 @@ impl OperatorKeys {
         match &opened {
             Ok(_) => self.decryption_failed.store(false, Ordering::Relaxed),
             Err(fault) if fault.error == HsmError::Integrity => {}
-            Err(fault) => {
-                let has_failed_before = self.decryption_failed.swap(true, Ordering::Relaxed);
-                if self.is_replaced(worker) || (has_failed_before && self.is_deleted(worker, fault)) {
-                    return Err(HsmError::KeyNotFound { detail: "`sealing_key` that it had at startup".into() }.into());
+            Err(_) => {
+                self.decryption_failed.store(true, Ordering::Relaxed);
+                if lookup::operator_keys(worker).is_ok_and(|now| now.public.fingerprint != self.public.fingerprint) {
+                    return Err(lost_key());
                 }
             }
         }
         opened
     }
 
-    fn is_replaced(&self, worker: &WorkerSession) -> bool {
-        lookup::operator_keys(worker).is_ok_and(|now| now.public.fingerprint != self.public.fingerprint)
-    }
+    fn decrypt(&self, worker: &WorkerSession, hash: OaepHash, encrypted: &[u8]) -> Result<Vec<u8>, Fault> {
+        let decrypt =
+            || worker.with_key(RSA_KEY, |session, key| Ok(session.decrypt(&hash.mechanism(), key, encrypted)?));
+        match decrypt() {
+            Err(fault) if is_invalid_handle(&fault) => {
+                let _changing = worker.lock_exclusive()?;
+                worker.token().evict_handles(RSA_KEY);
+            }
+            outcome => return outcome,
+        }
 
-    /// NetHSM's module finds a deleted key in its cache, and only then calls the handle invalid. A lost session would
-    /// have the same effect on the identity key.
-    fn is_deleted(&self, worker: &WorkerSession, fault: &Fault) -> bool {
-        let invalid_handle = code_name(RvError::KeyHandleInvalid);
-        matches!(&fault.error, HsmError::Device { code, .. } if *code == invalid_handle)
-            && worker.sign(&self.public.identity, PROBE).is_ok()
+        // NetHSM's module finds a deleted key in its cache, and only then calls the new handle invalid. A lost session
+        // would stop the identity key too.
+        match decrypt() {
+            Err(fault) if is_invalid_handle(&fault) && worker.sign(&self.public.identity, PROBE).is_ok() => {
+                Err(lost_key())
+            }
+            outcome => outcome,
+        }
     }
 
     /// Health check of the RSA key. It costs the device nothing unless the last decryption has failed.
@@ -85,6 +94,14 @@ impl OperatorKeys {
         }
         Ok(())
     }
+}
+
+fn is_invalid_handle(fault: &Fault) -> bool {
+    matches!(&fault.error, HsmError::Device { code, .. } if *code == code_name(RvError::KeyHandleInvalid))
+}
+
+fn lost_key() -> Fault {
+    HsmError::KeyNotFound { detail: "`sealing_key` that it had at startup".into() }.into()
 }
 
 /// Finds the keys and seals test data, which chooses the hash and proves that the halves match. Returns the identity.

@@ -210,7 +210,9 @@ async fn request_key(config: &Config, hsm: &dyn Hsm) -> anyhow::Result<PrivateKe
         hsm.unseal(SEALING_KEY, REQUEST_FILE.into(), tally_backup_dir::read(&path, KEY_FILE_MAX_BYTES)?).await;
     // A new request needs a new grant, for which the custodians must meet again.
     let advice = match &decrypted {
-        Err(HsmError::Integrity | HsmError::KeyNotFound { .. }) => "remove that file and create a new restore request",
+        Err(HsmError::Integrity | HsmError::KeyNotFound { .. }) => {
+            "if [hsm] names the same HSM and keys as before, remove that file and create a new restore request"
+        }
         _ => "keep that file, check the HSM, and try again",
     };
     let decrypted = decrypted.with_context(|| format!("the HSM cannot decrypt {}; {advice}", path.display()))?;

@@ -76,12 +76,12 @@ fn lost_keys(ctx: &BundleContext, before: &Roster, after: &Roster) -> Vec<KeyNam
         let key = &entry.record.name;
         let holders = &entry.record.participants;
         let has_share = |holder: &NodeName| {
-            let state = if holder == ctx.name() {
-                ctx.shares.health().own(key)
+            let is_lost = if holder == ctx.name() {
+                ctx.shares.health().has_failed_test(key)
             } else {
-                ctx.shares.health().peer_share_state(holder, key)
+                ctx.shares.health().peer_share_state(holder, key).is_some_and(|state| state.is_lost())
             };
-            before.node(holder).is_some_and(|old| after.has_machine(old)) && state.is_none_or(|state| !state.is_lost())
+            before.node(holder).is_some_and(|old| after.has_machine(old)) && !is_lost
         };
         let remaining_holders = holders.iter().filter(|holder| is_signer(after, holder) && has_share(holder)).count();
         entry.state == KeyState::Active

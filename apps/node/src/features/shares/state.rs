@@ -49,6 +49,11 @@ impl ShareHealth {
         self.own.read().get(key)?.state
     }
 
+    /// Whether the last test of this node's share has failed, even if only because the HSM did not answer.
+    pub fn has_failed_test(&self, key: &KeyName) -> bool {
+        self.own.read().get(key).is_some_and(|test| test.state != Some(ShareState::Opens))
+    }
+
     /// The state of a peer's share, as the peer has reported it.
     pub fn peer_share_state(&self, peer: &NodeName, key: &KeyName) -> Option<ShareState> {
         let peers = self.peers.lock();
@@ -131,6 +136,7 @@ mod tests {
             health.record_test(&key, Some(before));
             health.record_test(&key, None);
             assert_eq!(health.own(&key), after);
+            assert!(health.has_failed_test(&key));
         }
     }
 }
