@@ -150,7 +150,9 @@ impl Join {
             )));
         }
 
-        let check = NextStep::new(Actor::AnyOperator, "when all nodes run, check them").command("tally cluster check");
+        let profile = if has_unit { "" } else { " --profile PROFILE" };
+        let check = NextStep::new(Actor::AnyOperator, "when all nodes run, check them")
+            .command(format!("tally cluster check{profile}"));
         if !starts && node.is_new_cluster && !node.has_backups {
             let start = NextStep::new(Actor::Operator(node.name.clone()), "start the node");
             return Ok(output.next_steps([start.command(start_command(&node.config)), check]));

@@ -91,6 +91,6 @@ fn operator_client(text: &str, path: &Path, cluster: &ClusterId) -> anyhow::Resu
         Entry::Client(entry) if enrolment.cluster == *cluster => {
             Ok(Applicant { entry, csr: Attachment::parse(text)?.csr })
         }
-        _ => bail!("its operator is not a client of the same cluster"),
+        _ => bail!("its operator is not a client of the cluster `{cluster}`, which the file names for its node"),
     }
 }
