@@ -204,7 +204,8 @@ fn a_coordinator_cannot_add_a_key_under_a_members_name_or_drop_their_confinement
     site.forge("groups.toml", |_| String::new());
     assert_refused("alice", "groups.toml belongs in a later bundle");
 
-    site.forge("policy.cedar", |rules| rules.replace("forbid (principal in Group", "permit (principal in Group"));
+    let wider = r#"unless { action in [Action::"freeze", Action::"unfreeze"] }"#;
+    site.forge("policy.cedar", |rules| rules.replace(r#"unless { action == Action::"freeze" }"#, wider));
     assert_refused("alice", "lacks the rules that confine");
 }
 
