@@ -24,6 +24,16 @@ fn agent_serves_refuses_and_repeats_the_calls_of_its_json_api() {
 }
 
 #[test]
+fn agent_gives_grpc_the_results_and_guards_of_its_json_api() {
+    run_script("agent_grpc.py", |python| python);
+}
+
+#[test]
+fn versions_of_a_key_are_rotated_and_frozen_together() {
+    run_script("agent_versions.py", |python| python);
+}
+
+#[test]
 fn standard_tools_use_the_agent_and_the_module_of_the_debian_package() {
     run_script("packages.py", |python| {
         if std::env::var_os(LONG_RUN).is_some() {
@@ -31,6 +41,14 @@ fn standard_tools_use_the_agent_and_the_module_of_the_debian_package() {
             python.env("ANVIL", stock::anvil()).env("BATCH_PACKAGES", stock::batch_contracts());
         }
         python.env("NODE_MODULES", stock::typescript_sdk().join("node_modules"))
+    });
+}
+
+#[test]
+fn grpcurl_and_stock_stubs_call_the_agent() {
+    run_script("agent_stubs.py", |python| {
+        python.env("GRPC_TOOLS", stock::grpc_tools()).env("PROTOC_PYTHON", stock::python());
+        python.env("GO_EXAMPLE", stock::grpc_go()).env("JAVA_EXAMPLE", stock::grpc_java())
     });
 }
 

@@ -142,6 +142,47 @@ pub fn staticcheck() -> PathBuf {
     environment("staticcheck", &["tests/go/install-staticcheck".into()], install).join("prefix/bin/staticcheck")
 }
 
+/// The directory with the programs grpcurl and buf.
+pub fn grpc_tools() -> PathBuf {
+    let install = |dir: &Path| run_ok(go_script("install-grpc-tools").arg(dir.join("prefix")));
+    environment("grpc_tools", &["tests/go/install-grpc-tools".into()], install).join("prefix/bin")
+}
+
+/// The compiled program of `clients/examples/grpc/go`.
+pub fn grpc_go() -> PathBuf {
+    let buf = grpc_tools().join("buf");
+    let folder = grpc_example("go", |folder| {
+        // Go first compiles the plugins, which can exceed buf's time limit on a busy machine.
+        run_ok(with_go(&buf, folder).args(["generate", "--timeout=0"]));
+        // `lints::go` cannot check this file, because the checkout has no stubs.
+        run_ok(with_go("go", folder).args(["vet", "sign.go"]));
+        run_ok(with_go("go", folder).args(["build", "sign.go"]));
+    });
+    folder.join("sign")
+}
+
+/// The compiled program of `clients/examples/grpc/java`, for `java -jar`.
+pub fn grpc_java() -> PathBuf {
+    let folder = grpc_example("java", |folder| {
+        let repository = format!("-Dmaven.repo.local={}", cache::directory().join("maven").display());
+        run_ok(Command::new("mvn").args(["--batch-mode", "--quiet", &repository, "package"]).current_dir(folder));
+    });
+    folder.join("target/sign.jar")
+}
+
+/// Builds a copy of an example, so that its generated stubs stay out of the checkout.
+fn grpc_example(language: &str, build: impl FnOnce(&Path)) -> PathBuf {
+    let folder = format!("clients/examples/grpc/{language}");
+    let sources = checkout_files(&[&folder, "tools/agent/proto"]);
+    let dir = environment(&format!("grpc_{language}"), &sources, |dir| {
+        for source in &sources {
+            copy(&root().join(source), &dir.join(source));
+        }
+        build(&dir.join(&folder));
+    });
+    dir.join(folder)
+}
+
 /// HashiCorp's Vault: from conda-forge if the machine has micromamba, otherwise from the PATH.
 pub fn vault() -> PathBuf {
     let script = root().join("clients/test/vault/install");
