@@ -84,6 +84,8 @@ enum Item {
     /// The node is the home node.
     AtHome {
         state: String,
+        /// Only KEKs and token domains fail over to a standby HSM.
+        needs_primary_hsm: bool,
     },
     Threshold {
         state: String,
@@ -128,7 +130,8 @@ async fn ask(node: Client, keys: &[KeyName], domains: &[KeyName]) -> Result<Repo
         answers.extend(join_all(names.iter().map(|name| key_at(&node, &status.info.node, name))).await);
     }
     for name in domains {
-        answers.push(node.domain(name).await.map(|domain| Item::AtHome { state: domain.state }));
+        answers
+            .push(node.domain(name).await.map(|domain| Item::AtHome { state: domain.state, needs_primary_hsm: false }));
     }
     let mut items = BTreeMap::new();
     for (name, answer) in keys.iter().chain(domains).zip(answers) {
@@ -151,7 +154,8 @@ async fn key_at(node: &Client, own_name: &NodeName, name: &KeyName) -> Result<It
     let state = if is_in_ceremony { "waiting for its ceremony".into() } else { details.key.state };
     Ok(match details.key.backing {
         ExactBacking::Threshold { .. } => Item::Threshold { state },
-        ExactBacking::Hsm { home, .. } | ExactBacking::Kek { home, .. } if home == *own_name => Item::AtHome { state },
+        ExactBacking::Hsm { home, .. } if home == *own_name => Item::AtHome { state, needs_primary_hsm: true },
+        ExactBacking::Kek { home, .. } if home == *own_name => Item::AtHome { state, needs_primary_hsm: false },
         _ => Item::Elsewhere,
     })
 }
@@ -161,7 +165,10 @@ fn judge(name: &KeyName, reports: &[Report]) -> Result<(), Fault> {
     let unavailable = || Unready::NodesUnavailable.because(format!("no node that holds {name} has answered"));
     let verdicts = reports.iter().filter_map(|report| match report.items.get(name) {
         Some(Item::Missing) => None,
-        Some(Item::AtHome { state }) => Some(report.check_active(name, state).and(report.check_home(name))),
+        Some(Item::AtHome { state, needs_primary_hsm }) => {
+            let hsm = if *needs_primary_hsm { report.check_primary_hsm() } else { Ok(()) };
+            Some(report.check_active(name, state).and(hsm).and(report.check_home(name)))
+        }
         Some(Item::Threshold { state }) => {
             Some(report.check_active(name, state).and(report.check_signers(name, reports)))
         }
@@ -192,6 +199,15 @@ impl Report {
         Err(reason.because(format!("{} cannot use keys; run `tally node status`", info.node)))
     }
 
+    fn check_primary_hsm(&self) -> Result<(), Fault> {
+        let info = &self.status.info;
+        if info.hsm.error.is_some() {
+            let detail = format!("{} cannot sign without its primary HSM; run `tally node status`", info.node);
+            return Err(Unready::HsmUnavailable.because(detail));
+        }
+        Ok(())
+    }
+
     fn check_active(&self, name: &KeyName, state: &str) -> Result<(), Fault> {
         let reason = match state {
             "active" => return self.check_serving(),
@@ -218,7 +234,7 @@ impl Report {
     fn check_signers(&self, key: &KeyName, reports: &[Self]) -> Result<(), Fault> {
         let info = &self.status.info;
         let is_up = |node: &NodeName| match reports.iter().find(|report| report.status.info.node == *node) {
-            Some(report) => report.check_serving().is_ok(),
+            Some(report) => report.check_serving().and(report.check_primary_hsm()).is_ok(),
             // Only the leader has to reach the other signers.
             None => info.peers.iter().any(|peer| peer.node == *node && peer.reachable && peer.last_heard.is_some()),
         };
