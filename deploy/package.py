@@ -41,6 +41,7 @@ FILES = {
     "deploy/systemd/tpm.conf": f"{DOC}/examples/tpm.conf",
     "deploy/systemd/agent.toml": f"{DOC}/examples/agent.toml",
     "tools/agent/openapi.json": "usr/share/tigertally/openapi.json",
+    "tools/agent/proto/tally/agent/v1/agent.proto": "usr/share/tigertally/agent.proto",
     "deploy/alerts.yml": f"{DOC}/examples/alerts.yml",
     "deploy/alerts-payments.yml": f"{DOC}/examples/alerts-payments.yml",
     "deploy/grafana/tally.json": f"{DOC}/examples/grafana.json",

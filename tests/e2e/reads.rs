@@ -111,4 +111,12 @@ async fn reflection_lists_every_service() {
         assert!(names.contains(&format!("tally.v1.{service}").as_str()), "{names:?}");
     }
     assert!(names.contains(&"grpc.health.v1.Health"));
+
+    for symbol in ["google.rpc.ErrorInfo", "tally.formats.v1.ExactContent"] {
+        let message_request = Some(MessageRequest::FileContainingSymbol(symbol.into()));
+        let request = ServerReflectionRequest { host: String::new(), message_request };
+        let responses = reflection.server_reflection_info(tokio_stream::iter([request])).await.unwrap();
+        let response = responses.into_inner().message().await.unwrap().unwrap().message_response;
+        assert!(matches!(response, Some(MessageResponse::FileDescriptorResponse(_))), "{symbol}");
+    }
 }

@@ -1,5 +1,5 @@
 //! Generates Rust from `proto/`: the gRPC API with its descriptor set, the signed messages and the audit log entries.
-//! It also copies the API's contract into the Go SDK.
+//! It also copies the API's contract into the Go SDK, and compiles the descriptors that reflection serves.
 //!
 //! The code is committed: a build needs neither protoc nor a build script, and reviewers see every change to the API.
 
@@ -21,6 +21,13 @@ const DESCRIPTOR_FILE: &str = "tally.bin";
 const GO_DIR: &str = "clients/go/internal/contract/generated";
 /// The tables in `clients/` that the SDKs share: the class of each error reason, and the card brands' ranges.
 const SDK_TABLES: [&str; 2] = ["reasons.json", "card-ranges.json"];
+
+/// The root and the package of the agent's service, and where its descriptor set goes.
+const AGENT_ROOT: &str = "tools/agent/proto";
+const AGENT_PACKAGE_DIR: &str = "tally/agent/v1";
+const AGENT_DIR: &str = "tools/agent/src/grpc/generated";
+/// Where the descriptor set of the signed messages goes, which a node's reflection adds to that of the API.
+const NODE_DIR: &str = "apps/node/src/boot/generated";
 
 /// Messages that carry a secret. They get no `Debug`, so that no log can show one by mistake.
 const SECRET_MESSAGES: [&str; 17] = [
@@ -115,6 +122,14 @@ fn generate(root: &Path) -> anyhow::Result<Vec<(&'static str, Files)>> {
     let api = generate_api(root)?;
     let go = go_contract(root, &api)?;
     let mut directories = vec![(GENERATED_DIR, api), (GO_DIR, go)];
+
+    // The agent's comments stay, so that `grpcurl describe` shows them.
+    let agent = compile_package(&root.join(AGENT_ROOT), AGENT_PACKAGE_DIR)?.encode_file_descriptor_set();
+    directories.push((AGENT_DIR, Files::from([("agent.bin".to_owned(), agent)])));
+    let mut formats = compile_package(&root.join(FORMATS_ROOT), "tally/formats/v1")?;
+    let formats = formats.include_source_info(false).encode_file_descriptor_set();
+    directories.push((NODE_DIR, Files::from([("formats.bin".to_owned(), formats)])));
+
     for package in &FORMAT_PACKAGES {
         directories.push((package.directory, generate_formats(root, package)?));
     }

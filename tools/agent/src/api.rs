@@ -6,7 +6,9 @@ mod cards;
 mod earlier;
 mod ledger;
 mod lookup;
+mod message;
 mod payments;
+pub(crate) mod rpc;
 mod saved_cards;
 mod sign;
 mod ticket;
@@ -130,7 +132,7 @@ pub(crate) async fn respond(agent: &Agent, request: Request) -> Response {
         Route::Intent(name, operation) => match IdempotencyKey::of(&request.headers) {
             Err(problem) => problem.into_response(),
             Ok(key) => {
-                let mut response = render(submit(agent, name, operation, &request, &key).await.map_err(with_advice));
+                let mut response = render(submit(agent, name, operation, || Body::parse(&request.body), &key).await);
                 set_header(&mut response, IDEMPOTENCY_KEY, key.as_str());
                 response
             }
@@ -138,8 +140,15 @@ pub(crate) async fn respond(agent: &Agent, request: Request) -> Response {
     }
 }
 
-async fn submit(agent: &Agent, name: &str, operation: Operation, request: &Request, key: &IdempotencyKey) -> Outcome {
-    Box::pin(key.check_other_versions(agent, name)).await?;
+/// Carries out a call that sends an intent. The body is parsed late, because that can multiply its size.
+async fn submit(
+    agent: &Agent,
+    name: &str,
+    operation: Operation,
+    body: impl FnOnce() -> Result<Body, Problem>,
+    key: &IdempotencyKey,
+) -> Outcome {
+    Box::pin(key.check_other_versions(agent, name)).await.map_err(with_advice)?;
     let name = match operation {
         Operation::Tokenize => served_domain(agent, name, "tokenize", |domain| domain.tokenize),
         Operation::Reveal => served_domain(agent, name, "reveal", |domain| domain.reveal),
@@ -150,7 +159,7 @@ async fn submit(agent: &Agent, name: &str, operation: Operation, request: &Reque
         Operation::DeleteCards => served_domain(agent, name, "delete", |domain| domain.delete),
         _ => served_key(agent, name),
     }?;
-    let mut body = Body::parse(&request.body)?;
+    let mut body = body()?;
     let mut call = Call::new(agent, name, key, &mut body)?;
     // Each future is boxed, so that a call holds only the state of its own operation.
     let mut result = match operation {
@@ -166,7 +175,8 @@ async fn submit(agent: &Agent, name: &str, operation: Operation, request: &Reque
         Operation::ListCards => Box::pin(saved_cards::list(&call, body)).await,
         Operation::UpdateCard => Box::pin(saved_cards::update(&call, body)).await,
         Operation::DeleteCards => Box::pin(saved_cards::delete(&call, body)).await,
-    }?;
+    }
+    .map_err(with_advice)?;
     if let Value::Object(members) = &mut result {
         members.insert("request_id".into(), call.id.to_string().into());
     }

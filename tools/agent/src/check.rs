@@ -31,6 +31,11 @@ pub async fn check(config: &Path) -> anyhow::Result<Vec<String>> {
     jwks::check(&agent).await?;
 
     let mut warnings = Vec::new();
+    for name in agent.config.keys.keys() {
+        let split = agent.split(name).await;
+        let split = split.map_err(|problem| anyhow!("[keys.{name}]: {}: {}", problem.reason, problem.detail))?;
+        warnings.extend(split.map(|split| split.warning(name)));
+    }
     let policy = active_policy(&agent.client).await;
     let policy = policy.map_err(|error| warnings.push(format!("the rules were not checked: {error:#}"))).ok();
     let client = &agent.client.profile().client;

@@ -37,6 +37,8 @@ pub(crate) struct Config {
     /// A listener for probes and metrics only.
     pub(crate) monitor_listen: Option<SocketAddr>,
     pub(crate) token_file: Option<PathBuf>,
+    /// A second access token, which is accepted while callers change to the first.
+    pub(crate) previous_token_file: Option<PathBuf>,
     #[serde(default)]
     pub(crate) hosts: Vec<String>,
     pub(crate) tls: Option<TlsFiles>,
@@ -151,7 +153,8 @@ impl Config {
         let folder = path.parent().unwrap_or(Path::new(""));
         let tls = config.tls.iter_mut().flat_map(|tls| [&mut tls.cert, &mut tls.key]);
         let certificates = config.keys.values_mut().flat_map(KeyConfig::certificates_mut);
-        let others = [&mut config.profile].into_iter().chain(&mut config.socket).chain(&mut config.token_file);
+        let tokens = config.token_file.iter_mut().chain(&mut config.previous_token_file);
+        let others = [&mut config.profile].into_iter().chain(&mut config.socket).chain(tokens);
         let send = config.send.iter_mut().map(|send| &mut send.config);
         tls.chain(certificates).chain(others).chain(send).for_each(|file| *file = folder.join(&*file));
         Ok(config)
@@ -195,6 +198,10 @@ impl Config {
     }
 
     fn check_listeners(&self) -> anyhow::Result<()> {
+        ensure!(
+            self.token_file.is_some() || self.previous_token_file.is_none(),
+            "`previous_token_file` needs `token_file`"
+        );
         let Some(address) = self.listen else {
             ensure!(self.socket.is_some(), "set `socket`, `listen` or both");
             ensure!(

@@ -5,8 +5,9 @@ use crate::problem::Problem;
 use http::header::{AUTHORIZATION, HOST, ORIGIN};
 use http::request::Parts;
 use http::uri::Authority;
-use http::{HeaderMap, StatusCode};
+use http::{HeaderMap, StatusCode, Version};
 use std::net::IpAddr;
+use std::path::PathBuf;
 use tally_domain::Digest;
 use tally_reload::Watched;
 use tally_service::secrets;
@@ -32,6 +33,8 @@ pub(crate) enum Access {
 
 pub(crate) struct Guard {
     pub(crate) token: Option<Watched<Digest>>,
+    /// The token that callers are leaving.
+    pub(crate) previous_token: Option<Watched<Digest>>,
     hosts: Vec<String>,
 }
 
@@ -42,7 +45,8 @@ impl Guard {
             IpAddr::V6(ip) => format!("[{ip}]"),
         });
         let hosts = LOOPBACK_HOSTS.map(String::from).into_iter().chain(own).chain(config.hosts.clone()).collect();
-        Ok(Self { token: config.token_file.as_deref().map(secrets::access_token).transpose()?, hosts })
+        let watch = |file: &Option<PathBuf>| file.as_deref().map(secrets::access_token).transpose();
+        Ok(Self { token: watch(&config.token_file)?, previous_token: watch(&config.previous_token_file)?, hosts })
     }
 
     pub(crate) fn admit(&self, head: &Parts, transport: Transport, access: Access) -> Result<(), Problem> {
@@ -71,16 +75,20 @@ impl Guard {
             !authority.as_str().contains('@') && self.hosts.iter().any(|own| own.eq_ignore_ascii_case(authority.host()))
         };
         let mut headers = head.headers.get_all(HOST).iter();
-        let host = headers.next().and_then(|value| Authority::try_from(value.as_bytes()).ok());
+        let host = match headers.next() {
+            Some(value) => Authority::try_from(value.as_bytes()).ok(),
+            None => head.uri.authority().filter(|_| head.version == Version::HTTP_2).cloned(),
+        };
         host.as_ref().is_some_and(is_own) && headers.next().is_none() && head.uri.authority().is_none_or(is_own)
     }
 
     /// Every credential of the call must be right, so that one call cannot test several guesses.
     fn has_token(&self, headers: &HeaderMap) -> bool {
-        let Some(expected) = self.token.as_ref().map(Watched::get) else { return false };
+        let accepted: Vec<_> = self.token.iter().chain(&self.previous_token).map(Watched::get).collect();
+        let is_accepted = |token| accepted.iter().any(|expected| secrets::is_token(token, expected));
         let bearer = headers.get_all(AUTHORIZATION).iter().map(|value| secrets::bearer(value.as_bytes()));
         let vault = headers.get_all("x-vault-token").iter().map(|value| Some(value.as_bytes()));
         let mut given = bearer.chain(vault).peekable();
-        given.peek().is_some() && given.all(|token| token.is_some_and(|token| secrets::is_token(token, &expected)))
+        given.peek().is_some() && given.all(|token| token.is_some_and(is_accepted))
     }
 }

@@ -144,8 +144,8 @@ impl Agent {
     }
 }
 
-/// The address of a key that can hold funds must not change behind its name.
-fn can_be_a_version(key: &ExactKeyInfo) -> bool {
+/// Whether `versions` may list a key. The address of a key that can hold funds must not change behind its name.
+pub fn can_be_a_version(key: &ExactKeyInfo) -> bool {
     key.backing.hsm_public_key().is_some_and(|public_key| match public_key.scheme().algorithm() {
         Algorithm::Ecdsa(Curve::Secp256k1) | Algorithm::Ed25519 => key.purpose == Purpose::Message,
         Algorithm::Ecdsa(Curve::P256 | Curve::P384) | Algorithm::Rsa(..) => true,

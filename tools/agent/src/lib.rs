@@ -1,14 +1,16 @@
-//! `tally agent`: a sidecar that holds one client profile, and turns HTTP calls into signed intents.
+//! `tally agent`: a sidecar that holds one client profile, and turns HTTP and gRPC calls into signed intents.
 //!
-//! Does: serves a JSON API, part of Vault's transit API, and JSON Web Key Sets. Verifies each result before it returns
-//! it. If the configuration has a `[send]` table, it also sends payments with `tally-sender`.
+//! Does: serves a JSON API, a gRPC service, part of Vault's transit API, and JSON Web Key Sets. Verifies each result
+//! before it returns it. If the configuration has a `[send]` table, it also sends payments with `tally-sender`.
 //!
 //! Does not: make decisions, offer administration, or store anything on disk except the outbox of those payments. To the
 //! nodes it is an ordinary client.
 
 mod api;
+mod bodies;
 mod check;
 mod config;
+mod grpc;
 mod guard;
 mod health;
 mod http;
@@ -25,14 +27,19 @@ mod socket;
 pub mod testing;
 mod transit;
 mod verify;
+mod versions;
 
 pub use check::check;
+pub use keys::can_be_a_version;
 
 use config::Config;
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+use tally_cli_support::output::UsageError;
 use tally_client::{Client, ClientError, Profile};
+use tally_domain::KeyName;
 use tally_monitor::Monitor;
 use tally_reload::{Live, Reloader, Status, Watched, tls};
 use tally_sender::Sender;
@@ -47,6 +54,7 @@ pub(crate) struct Agent {
     client: Client,
     guard: guard::Guard,
     keys: keys::KeyCache,
+    homes: versions::Homes,
     ledger: Arc<api::Ledger>,
     transit: transit::Transit,
     jwks: jwks::Jwks,
@@ -66,6 +74,7 @@ impl Agent {
             client: Client::new(Profile::load(&config.profile).map_err(ClientError::from)?)?,
             guard: guard::Guard::new(&config)?,
             keys: keys::KeyCache::default(),
+            homes: versions::Homes::default(),
             ledger: previous.map(|agent| agent.ledger.clone()).unwrap_or_default(),
             transit: transit::Transit::new(&config, previous.map(|agent| &agent.transit))?,
             jwks: jwks::Jwks::default(),
@@ -99,9 +108,23 @@ pub fn serve(config: &Path) -> anyhow::Result<()> {
         }
         let agent = Live::new(agent);
         tokio::task::spawn_local(load_key_sets(agent.get()));
+        tokio::task::spawn_local(versions::warn(agent.get()));
         tokio::task::spawn_local(reload::keep_current(agent.clone(), reloader, config.into()));
         server::run(agent).await
     })
+}
+
+/// Returns the cluster's keys that a name stands for in a configuration file, by version number. It reads no other file.
+///
+/// # Errors
+/// If the file is invalid, or does not serve the name.
+pub fn key_versions(config: &Path, name: &KeyName) -> anyhow::Result<BTreeMap<u32, KeyName>> {
+    let settings = Config::load(config)?;
+    anyhow::ensure!(
+        settings.keys.contains_key(name),
+        UsageError(format!("{} has no table [keys.{name}]; give the name that callers use", config.display()))
+    );
+    Ok(settings.versions(name).into_iter().map(|(number, key)| (number.0, key.clone())).collect())
 }
 
 /// Keeps the sender's thread running. It ends with the process, which is safe at any step.

@@ -56,6 +56,10 @@ impl Problem {
         Self::new(StatusCode::BAD_REQUEST, "INVALID_REQUEST", String::from_utf8_lossy(&masked))
     }
 
+    pub(crate) fn agent_fault(detail: String) -> Self {
+        Self::new(StatusCode::INTERNAL_SERVER_ERROR, "AGENT_FAULT", detail)
+    }
+
     /// A node's response has failed verification.
     pub(crate) fn wrong_answer(cause: impl std::fmt::Display) -> Self {
         let detail = format!("The agent has discarded a node's response: {cause}. Tell the cluster's operators.");
@@ -109,7 +113,7 @@ impl From<ClientError> for Problem {
         }
         let (status, reason) = match (&error, error.exit()) {
             (ClientError::Order { field: "profile", .. } | ClientError::Profile(_) | ClientError::Randomness, _) => {
-                (StatusCode::INTERNAL_SERVER_ERROR, "AGENT_FAULT")
+                return Self::agent_fault(error.to_string());
             }
             (ClientError::Order { .. }, _) => return Self::invalid(error.to_string()),
             (ClientError::Answer { .. }, _) => return Self::wrong_answer(&error),

@@ -2,7 +2,7 @@
 
 use crate::check::check_rotations;
 use crate::problem::Problem;
-use crate::{Agent, jwks, log, secrets, transit};
+use crate::{Agent, jwks, log, secrets, transit, versions};
 use anyhow::{Context as _, bail};
 use futures_util::future::join_all;
 use http::StatusCode;
@@ -29,6 +29,7 @@ pub(crate) async fn keep_current(agent: Live<Agent>, reloader: Reloader, path: P
             secrets::lock_memory();
         }
         agent.set(new);
+        tokio::task::spawn_local(versions::warn(agent.get()));
         Ok(())
     };
     let status = agent.get().reloads.clone();
@@ -84,6 +85,7 @@ async fn mistake<T>(table: String, lookup: impl Future<Output = Result<T, Proble
 fn parts(agent: &Agent) -> Vec<Part> {
     let mut parts = vec![Part::client("the agent", &agent.client)];
     parts.extend(agent.guard.token.as_ref().map(|token| token.part("`token_file`")));
+    parts.extend(agent.guard.previous_token.as_ref().map(|token| token.part("`previous_token_file`")));
     parts.extend(agent.tls.as_ref().map(|tls| tls.part("[tls]")));
     parts.extend(agent.transit.parts());
     parts.extend(agent.sender.iter().flat_map(|sender| sender.parts()));

@@ -1,35 +1,19 @@
-//! Applies the guards to a call, reads its body, and passes it to one of the APIs.
+//! Applies the guards to an HTTP/1 call, reads its body, and passes it to one of the APIs.
 
+use crate::bodies::{self, BODY_MAX_BYTES, Room};
+use crate::grpc::Grpc;
 use crate::guard::{Access, Transport};
 use crate::http::{Request, Response, set_header};
 use crate::problem::Problem;
 use crate::{Agent, api, health, jwks, transit};
-use http::StatusCode;
 use http::header::CONNECTION;
 use http::request::Parts;
-use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use tally_monitor::Probe;
 use tally_reload::Live;
-use tokio::sync::{Semaphore, SemaphorePermit};
-use tokio::time::timeout;
+use tokio::sync::SemaphorePermit;
 use zeroize::Zeroizing;
-
-/// Maximum size of a body. The largest batch, 500 calls of an ERC-4337 account, takes 250 KiB in hex.
-const BODY_MAX_BYTES: u32 = 320 * 1024;
-
-/// Maximum size of the bodies of all running calls. A call holds several copies of its content.
-const BODIES_MAX_BYTES: usize = 1024 * 1024;
-
-/// Maximum number of opening brackets and braces in a body. Each can take 600 bytes when it is parsed.
-const CONTAINERS_MAX: usize = 8 * 1024;
-
-/// Maximum number of commas in a body, which bounds its values. A value of one byte takes 32 when it is parsed.
-const COMMAS_MAX: usize = 64 * 1024 - 1;
-
-/// The time for sending a body, and also the longest wait for room among the other bodies.
-const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Api {
@@ -51,14 +35,14 @@ impl Api {
 }
 
 pub(crate) struct Router {
-    agent: Live<Agent>,
-    /// One permit for each byte.
-    bodies: Semaphore,
+    pub(crate) agent: Live<Agent>,
+    pub(crate) room: Room,
+    pub(crate) grpc: Grpc,
 }
 
 impl Router {
-    pub(crate) fn new(agent: Live<Agent>) -> Self {
-        Self { agent, bodies: Semaphore::new(BODIES_MAX_BYTES) }
+    pub(crate) fn new(agent: Live<Agent>) -> anyhow::Result<Self> {
+        Ok(Self { agent, room: Room::new(), grpc: Grpc::new()? })
     }
 
     pub(crate) async fn respond(&self, request: http::Request<Incoming>, transport: Transport) -> Response {
@@ -115,39 +99,10 @@ impl Router {
         if access == Access::Public || body.is_end_stream() {
             return Ok((Zeroizing::default(), None));
         }
-        let declared = body.size_hint().exact().unwrap_or(BODY_MAX_BYTES.into());
-        let size = u32::try_from(declared).ok().filter(|size| *size <= BODY_MAX_BYTES).ok_or_else(too_large)?;
-        let Ok(Ok(mut room)) = timeout(BODY_TIMEOUT, self.bodies.acquire_many(size)).await else {
-            let detail = "Too many large calls are running. Repeat this one.";
-            return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "AGENT_BUSY", detail));
-        };
-        let late = |_| Problem::new(StatusCode::REQUEST_TIMEOUT, "BODY_TIMEOUT", "Send the body within 10 seconds.");
-        let buffer = timeout(BODY_TIMEOUT, read(body, room.num_permits())).await.map_err(late)??;
-        let count = |bytes: &[u8]| buffer.iter().filter(|byte| bytes.contains(byte)).count();
-        if count(b"[{") > CONTAINERS_MAX || count(b",") > COMMAS_MAX {
-            let detail = "The body has more than 8192 arrays and objects, or 65536 values. Brackets, braces and commas \
-                          in text count too, so send such text in Base64.";
-            return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "BODY_TOO_LARGE", detail));
-        }
+        let mut room = self.room.reserve(body.size_hint().exact().unwrap_or(BODY_MAX_BYTES.into())).await?;
+        let buffer = bodies::read(&[], body, room.num_permits()).await?;
+        bodies::check_values(&buffer)?;
         // A chunked body has needed less than the maximum.
         Ok((Zeroizing::new(buffer.to_vec()), room.split(buffer.len())))
     }
-}
-
-async fn read(mut body: Incoming, max_bytes: usize) -> Result<Zeroizing<Vec<u8>>, Problem> {
-    // Allocated at its full size, because growing it would leave copies of a secret behind.
-    let mut bytes = Zeroizing::new(Vec::with_capacity(max_bytes));
-    while let Some(frame) = body.frame().await {
-        let data = frame.map_err(|_| Problem::invalid("the body is incomplete"))?.into_data().unwrap_or_default();
-        if bytes.len() + data.len() > max_bytes {
-            return Err(too_large());
-        }
-        bytes.extend_from_slice(&data);
-    }
-    Ok(bytes)
-}
-
-fn too_large() -> Problem {
-    let detail = "The body exceeds 320 KiB. Sign a digest, or use an SDK for large content.";
-    Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "BODY_TOO_LARGE", detail)
 }

@@ -1,5 +1,7 @@
 //! Accepts connections, bounds their number and their life, and shuts down gracefully.
 
+mod http2;
+
 use crate::config::TOOL_WAIT_MAX;
 use crate::guard::Transport;
 use crate::http::set_header;
@@ -19,7 +21,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_reload::Live;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Semaphore, watch};
@@ -54,12 +56,19 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(25);
 /// The pause after `accept` has failed, as it does when file descriptors have run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
+/// How an HTTP/2 connection begins. No HTTP/1 request does.
+const HTTP2_START: [u8; 4] = *b"PRI ";
+
+/// The protocols for TLS, by preference. A client that offers both versions gets HTTP/1, which has the JSON API.
+const PROTOCOLS: [&[u8]; 3] = [b"http/1.1", b"http/1.0", b"h2"];
+
 /// The state that is shared by the connections of one listener.
 #[derive(Clone)]
 struct Listener {
     router: Rc<Router>,
     transport: Transport,
     slots: Arc<Semaphore>,
+    calls: Rc<http2::Calls>,
     stopping: watch::Receiver<bool>,
 }
 
@@ -69,10 +78,11 @@ pub(crate) async fn run(live: Live<Agent>) -> anyhow::Result<()> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let (stop, stopping) = watch::channel(false);
     let agent = live.get();
-    let router = Rc::new(Router::new(live.clone()));
+    let router = Rc::new(Router::new(live.clone())?);
     let listener = |transport| {
         let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-        Listener { router: router.clone(), transport, slots, stopping: stopping.clone() }
+        let calls = Rc::new(http2::Calls::new());
+        Listener { router: router.clone(), transport, slots, calls, stopping: stopping.clone() }
     };
     let mut listeners = JoinSet::new();
     let mut announcement = String::new();
@@ -82,7 +92,7 @@ pub(crate) async fn run(live: Live<Agent>) -> anyhow::Result<()> {
         announcement += &format!("listening on {scheme}://{}\n", tcp.local_addr()?);
         let accept = async move || Ok(tcp.accept().await?.0);
         let live = live.clone();
-        let acceptor = move || live.get().tls.as_ref().map(|tls| tls.get().acceptor.clone());
+        let acceptor = move || live.get().tls.as_ref().map(|tls| with_protocols(&tls.get().acceptor));
         let serve = move |listener: Listener, stream| listener.serve_tcp(stream, acceptor());
         listeners.spawn_local(listener(Transport::Network).run(accept, serve));
     }
@@ -114,6 +124,12 @@ pub(crate) async fn run(live: Live<Agent>) -> anyhow::Result<()> {
     }
     tally_monitor::log::flush();
     Ok(())
+}
+
+fn with_protocols(acceptor: &TlsAcceptor) -> TlsAcceptor {
+    let mut config = acceptor.config().as_ref().clone();
+    config.alpn_protocols = PROTOCOLS.map(Vec::from).into();
+    Arc::new(config).into()
 }
 
 impl Listener {
@@ -162,30 +178,19 @@ impl Listener {
     }
 
     async fn serve(self, mut stream: impl AsyncRead + AsyncWrite + Unpin) {
-        let listener = &self;
-        let service = service_fn(|request| async move {
-            let mut response = Box::pin(listener.router.respond(request, listener.transport)).await;
-            // Idle connections must not keep waiting callers out.
-            if listener.slots.available_permits() == 0 {
-                set_header(&mut response, CONNECTION, "close");
-            }
-            Ok::<_, Infallible>(response)
-        });
-        let mut http = http1::Builder::new();
-        http.max_buf_size(HEAD_MAX_BYTES).timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
-        let outcome = {
-            let mut connection = pin!(http.serve_connection(TokioIo::new(&mut stream), service));
-            let ended = tokio::select! {
-                outcome = connection.as_mut() => Some(outcome),
-                _ = timeout(CONNECTION_AGE_MAX, self.stopped()) => None,
-            };
-            match ended {
-                Some(outcome) => outcome,
-                None => {
-                    connection.as_mut().graceful_shutdown();
-                    timeout(LAST_CALL_TIMEOUT, connection).await.unwrap_or(Ok(()))
-                }
-            }
+        let mut start = [0; HTTP2_START.len()];
+        let read = tokio::select! {
+            biased;
+            read = timeout(HEAD_TIMEOUT, stream.read_exact(&mut start)) => read,
+            () = self.stopped() => return,
+        };
+        let Ok(Ok(_)) = read else { return };
+
+        let (input, output) = tokio::io::split(&mut stream);
+        let whole = tokio::io::join(start.as_slice().chain(input), output);
+        let outcome = match start {
+            HTTP2_START => Box::pin(http2::serve(&self, whole)).await,
+            _ => self.serve_http1(whole).await,
         };
         match outcome {
             Err(error) if error.is_parse_too_large() => {
@@ -194,7 +199,29 @@ impl Listener {
             Err(error) if error.is_parse() => log::refusal(StatusCode::BAD_REQUEST, "INVALID_HTTP", None),
             _ => (),
         }
+
         let discard = async { stream.shutdown().await.and(tokio::io::copy(&mut stream, &mut tokio::io::sink()).await) };
         let _ = timeout(LINGER, discard).await;
+    }
+
+    async fn serve_http1(&self, stream: impl AsyncRead + AsyncWrite + Unpin) -> hyper::Result<()> {
+        let service = service_fn(|request| async move {
+            let mut response = Box::pin(self.router.respond(request, self.transport)).await;
+            // Idle connections must not keep waiting callers out.
+            if self.slots.available_permits() == 0 {
+                set_header(&mut response, CONNECTION, "close");
+            }
+            Ok::<_, Infallible>(response)
+        });
+        let mut http = http1::Builder::new();
+        http.max_buf_size(HEAD_MAX_BYTES).timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
+        let mut connection = pin!(http.serve_connection(TokioIo::new(stream), service));
+
+        tokio::select! {
+            outcome = connection.as_mut() => return outcome,
+            _ = timeout(CONNECTION_AGE_MAX, self.stopped()) => (),
+        }
+        connection.as_mut().graceful_shutdown();
+        timeout(LAST_CALL_TIMEOUT, connection).await.unwrap_or(Ok(()))
     }
 }

@@ -55,7 +55,7 @@ const RESTRICTED_LIBRARIES: [(&str, &[&str]); 4] = [
     ("cryptoki", &["hsm-adapter", "p11fault", "pkcs11", "softhsm-tests"]),
     ("rusqlite", &["store", "search-index", "auditor", "reconciler", "sender", "log-follower", "risk-provider"]),
     ("tokio-postgres", &["store-replica"]),
-    ("tonic", &["proto", "node", "client", "cli"]),
+    ("tonic", &["proto", "node", "client", "cli", "agent"]),
 ];
 
 /// Code generators. They are linked into no program, so [`RESTRICTED_LIBRARIES`] does not apply to them.

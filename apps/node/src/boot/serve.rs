@@ -137,6 +137,9 @@ async fn serve(config: Config, owned: Option<WritableStore>) -> anyhow::Result<(
         tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(tally_proto::FILE_DESCRIPTOR_SET)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+            // Errors and intents hold these messages as bytes, so the API does not import them.
+            .register_encoded_file_descriptor_set(tonic_types::pb::FILE_DESCRIPTOR_SET)
+            .register_encoded_file_descriptor_set(include_bytes!("generated/formats.bin"))
     };
     let reflection = reflection_builder().build_v1().context("cannot load the gRPC API descriptors")?;
     // Older tools know only the alpha of the same protocol.

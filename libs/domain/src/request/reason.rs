@@ -105,8 +105,8 @@ macro_rules! reasons {
 
 reasons! {
     /// Not protobuf, not canonical, unknown fields, or a field out of its range.
-    Malformed = "MALFORMED", InvalidArgument, "The request is not canonically encoded, or has an unknown or invalid \
-         field. Build it with the SDK or from the .proto files.";
+    Malformed = "MALFORMED", InvalidArgument, "A field of the request is missing, unknown or invalid, or the request \
+         is not canonically encoded. The error's details name the field, if there is one.";
     /// /// The request exceeds a size limit.
     Oversized = "OVERSIZED", InvalidArgument, "The request exceeds a size limit. Send a smaller request.";
     /// The intent names detached content that this node does not have.

@@ -25,6 +25,7 @@ const NAME_SHOWN_CHARS: usize = 32;
 const ITEMS_MAX: usize = 64;
 
 /// The members that have not been read yet. A member whose value is `null` counts as absent.
+#[derive(Default)]
 pub(super) struct Body {
     members: Map<String, Value>,
     /// Whether a number may be too large for a double. [`read_json`] rewrites such numbers to preserve their digits.
@@ -41,6 +42,15 @@ impl Body {
         let Scan { has_large_number } =
             serde_json::from_str(&text).map_err(|cause| Problem::invalid(format!("the body has {cause}")))?;
         Ok(Self { members, has_large_number })
+    }
+
+    pub(super) fn insert(&mut self, name: &str, value: Value) {
+        self.members.insert(name.into(), value);
+    }
+
+    pub(super) fn insert_object(&mut self, name: &str, object: Self) {
+        self.has_large_number |= object.has_large_number;
+        self.insert(name, Value::Object(object.members));
     }
 
     pub(super) fn value(&mut self, name: &str) -> Option<Value> {

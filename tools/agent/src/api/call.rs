@@ -12,9 +12,8 @@ use crate::Agent;
 use crate::problem::Problem;
 use http::header::HeaderName;
 use http::{HeaderMap, StatusCode};
-use std::collections::BTreeSet;
 use tally_cli_support::clock::now;
-use tally_client::{Client, ClientError, ExactBacking, Exit, RequestParams, SignedIntent};
+use tally_client::{Client, ClientError, Exit, RequestParams, SignedIntent};
 use tally_domain::digest::TaggedHash;
 use tally_domain::{KeyName, Reason, RequestId, UnixMillis};
 use zeroize::Zeroizing;
@@ -45,10 +44,16 @@ impl IdempotencyKey {
     pub(super) fn of(headers: &HeaderMap) -> Result<Self, Problem> {
         let mut values = headers.get_all(IDEMPOTENCY_KEY).iter();
         let Some(value) = values.next() else { return Ok(Self::Generated(hex::encode(*random::<16>()?))) };
-        let text = value.to_str().unwrap_or_default();
+        let text = value.to_str().ok().filter(|_| values.next().is_none());
+        Self::given(text.unwrap_or_default())
+    }
+
+    /// A key names the same request in every API of the agent.
+    pub(super) fn given(text: &str) -> Result<Self, Problem> {
         // The IETF draft puts the key in quotes, and most clients do not.
         let key = text.strip_prefix('"').and_then(|text| text.strip_suffix('"')).unwrap_or(text);
-        if (1..=KEY_MAX_BYTES).contains(&key.len()) && values.next().is_none() {
+        let is_printable = key.bytes().all(|byte| matches!(byte, b' '..=b'~' | b'\t'));
+        if (1..=KEY_MAX_BYTES).contains(&key.len()) && is_printable {
             Ok(Self::Given(key.into()))
         } else {
             Err(Problem::invalid("send one Idempotency-Key of 1 to 255 ASCII characters, such as a UUID"))
@@ -67,27 +72,14 @@ impl IdempotencyKey {
         RequestId(hash.finish().0.first_chunk().copied().unwrap_or_default())
     }
 
-    /// Refuses a retry of a call that went to another version of a key. A home node notices that only for its own keys.
+    /// Refuses a retry of a call that went to another version of a key.
     pub(super) async fn check_other_versions(&self, agent: &Agent, name: &str) -> Result<(), Problem> {
         let (Self::Given(_), Ok(name)) = (self, KeyName::parse(name)) else { return Ok(()) };
-        let versions = agent.config.versions(&name);
-        if versions.len() == 1 {
-            return Ok(());
-        }
-        let mut homes = BTreeSet::new();
-        for key in versions.into_values() {
-            if let ExactBacking::Hsm { home, .. } = &agent.key(key).await?.key.backing {
-                homes.insert(home.clone());
-            }
-        }
-        if homes.len() == 1 {
-            return Ok(());
-        }
         let id = self.request_id(agent);
-        match agent.client.find_request(id).await {
-            Ok(earlier) if earlier.key != *agent.config.current_key(&name) => Err(key_reused().for_request(id)),
-            Err(error) if !has_reason(&error, Reason::RequestNotFound) => Err(Problem::from(error).for_request(id)),
-            _ => Ok(()),
+        match agent.went_to_another_version(&name, id).await {
+            Ok(false) => Ok(()),
+            Ok(true) => Err(key_reused().for_request(id)),
+            Err(problem) => Err(problem.for_request(id)),
         }
     }
 }

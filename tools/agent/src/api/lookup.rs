@@ -1,6 +1,6 @@
 //! The calls that send no intent: getting a key, and getting or cancelling a request.
 
-use super::body::Body;
+use super::body::{Body, invalid_member};
 use super::{Outcome, served_key, sign};
 use crate::keys::{self, Fetched};
 use crate::problem::Problem;
@@ -9,16 +9,20 @@ use http::StatusCode;
 use serde_json::{Value, json};
 use tally_cli_support::output::merge;
 use tally_client::{ProofOptions, RequestInfo, RequestReport, RequestState, Signed, SignedIntent};
-use tally_domain::{DerivationPath, ExactAction, Reason, RequestId};
+use tally_domain::{DerivationPath, ExactAction, Reason, RequestId, UnixMillis};
 
 pub(super) async fn key(agent: &Agent, name: &str, query: &str) -> Outcome {
+    match query.strip_prefix("path=") {
+        Some(path) => key_at(agent, name, Some(&path.replace("%2F", "/").replace("%2f", "/"))).await,
+        None if query.is_empty() => key_at(agent, name, None).await,
+        None => Err(Problem::invalid("the only query parameter is `path`")),
+    }
+}
+
+pub(super) async fn key_at(agent: &Agent, name: &str, path: Option<&str>) -> Outcome {
     let name = served_key(agent, name)?;
-    let path = match query.strip_prefix("path=") {
-        Some(path) => DerivationPath::parse(&path.replace("%2F", "/").replace("%2f", "/"))
-            .map_err(|cause| Problem::invalid(format!("`path`: {cause}")))?,
-        None if query.is_empty() => DerivationPath::default(),
-        None => return Err(Problem::invalid("the only query parameter is `path`")),
-    };
+    let path = path.map(DerivationPath::parse).transpose().map_err(|cause| invalid_member("path", cause))?;
+    let path = path.unwrap_or_default();
     let Fetched { key: details, is_confirmed } = agent.fetch_and_compare(&name).await?;
     let key = &details.key;
     let public_key = keys::child_key(key, &path)?;
@@ -53,6 +57,10 @@ pub(super) async fn request(agent: &Agent, id: &str) -> Outcome {
 pub(super) async fn cancel(agent: &Agent, id: &str, body: &[u8]) -> Outcome {
     // Callers of earlier releases may send any body.
     let first_attempt = Body::parse(body).map_or(Ok(None), |mut body| body.time("first_attempt_at"))?;
+    cancel_at(agent, id, first_attempt).await
+}
+
+pub(super) async fn cancel_at(agent: &Agent, id: &str, first_attempt: Option<UnixMillis>) -> Outcome {
     let RequestInfo { request_id: id, key, .. } = own_request(agent, id).await?.request;
     let cancelled = match first_attempt.filter(|_| agent.config.domains.contains_key(&key)) {
         Some(at) => agent.client.cancel_forward(id, at).await,
