@@ -4,11 +4,13 @@
 //! The `told` field of its response lists which peers have acknowledged the announcement, and which have not.
 
 mod impose;
+mod versions;
 
 use crate::intents::{IntentStore, RequestArgs};
 use futures_util::future::join_all;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use tally_cli_support::formatting::utc;
 use tally_cli_support::input;
 use tally_cli_support::output::{CommandOutput, Progress, field, merge};
@@ -25,6 +27,9 @@ pub struct Freeze {
     /// The key to freeze. By default, the whole cluster is frozen.
     #[arg(long, value_name = "KEY")]
     key: Option<KeyName>,
+    /// Freeze every version that this configuration of an agent lists for the name in --key.
+    #[arg(long, value_name = "FILE", requires = "key", conflicts_with = "request_id")]
+    agent_config: Option<PathBuf>,
     /// A free-text note to record with the request in the audit logs.
     #[arg(long, default_value = "")]
     note: String,
@@ -70,20 +75,28 @@ fn scope_option(scope: &Scope) -> String {
 impl Freeze {
     /// Runs the command.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
+        if let (Some(name), Some(agent_config)) = (&self.key, &self.agent_config) {
+            return versions::freeze_all(&self, name, agent_config, profile).await;
+        }
         let client = profile.client()?;
+        let output = self.impose(&client, profile, scope(self.key.clone())).await?;
+        let Some(key) = &self.key else { return Ok(output) };
+        Ok(versions::with_other_versions(output, &client, key).await)
+    }
+
+    async fn impose(&self, client: &Client, profile: &ProfileArg, scope: Scope) -> anyhow::Result<CommandOutput> {
         let store = IntentStore::for_profile(profile.path()?);
-        let scope = scope(self.key);
-        let prepared = store.prepare(&client, RequestParams::freeze(&scope)?.note(&self.note), self.request_id)?;
+        let prepared = store.prepare(client, RequestParams::freeze(&scope)?.note(&self.note), self.request_id)?;
         let progress = Progress::start(&format!("freezing {scope}"), None);
         // Only the node that carried out an earlier request knows that its ID is used, or that its freeze is lifted.
         let is_used_id = |error: &ClientError| {
             let reason = error.refused().map(|refused| refused.reason);
             self.request_id.is_some() && matches!(reason, Some(Reason::FreezeNotFound | Reason::RequestIdConflict))
         };
-        let frozen = impose::at_any_node(&client, &prepared.intent, is_used_id).await;
+        let frozen = impose::at_any_node(client, &prepared.intent, is_used_id).await;
         drop(progress);
         let frozen = store.finish(&prepared, frozen)?;
-        let (frozen, unstopped) = impose::confirm(&client, &prepared.intent, &scope, frozen).await;
+        let (frozen, unstopped) = impose::confirm(client, &prepared.intent, &scope, frozen).await;
 
         let frozen_by = &frozen.freeze.name.by;
         let mut lines = vec![

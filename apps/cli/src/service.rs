@@ -6,26 +6,29 @@
 mod folder;
 mod line;
 mod rollout;
+mod rotate;
+mod session;
+mod successor;
 mod template;
 
+pub use successor::without_version;
 pub use template::Spec;
 
 use crate::cert::holder::{ENROLMENT_FILE, PROFILE, TlsIdentity};
-use crate::policy::{ActiveBundle, Fetch};
 use folder::Folder;
 use line::Line;
+use rollout::Change;
 use serde_json::json;
-use std::fs::{File, TryLockError};
+use session::Session;
 use std::path::{Path, PathBuf};
 use tally_cli_support::disk::{self, Mode};
 use tally_cli_support::output::{CommandOutput, Printer, UsageError, field};
 use tally_cli_support::profile::ProfileArg;
-use tally_client::Client;
 use tally_devtools::dev::local::LocalCluster;
 use tally_domain::next_step::{Actor, NextStep, shell_quote};
 use tally_domain::roster::NodeRole;
 use tally_domain::{NodeName, Reason};
-use tally_policy::Bundle;
+use tally_policy::{Bundle, Files};
 use template::Template;
 
 const EVM_SCHEME: &str = "ecdsa-secp256k1";
@@ -43,7 +46,13 @@ pub enum Service {
     /// The profile must be permitted to create keys, and the service joins its tenant. On a development cluster, the
     /// command also issues the certificate and activates the bundle. On any other cluster, it prints the steps of the
     /// CA and the admins. Run the same command again to continue.
-    Add(Add),
+    Add(Box<Add>),
+    /// Prepare the next version of a signing key: the key, a draft with its rules and limits, and the agent's lines.
+    ///
+    /// The new key is named NAME.vN, and has the scheme, purpose and home node of the present version. On a development
+    /// cluster, the command also activates the bundle. On any other cluster, it prints the steps of the admins. Run the
+    /// same command again to continue. Nothing signs with the new key until an agent lists it.
+    Rotate(rotate::Rotate),
 }
 
 /// `tally service add`
@@ -75,58 +84,44 @@ struct Resource {
 struct Setup<'a> {
     spec: &'a Spec,
     folder: Folder,
-    profile: &'a ProfileArg,
-    client: Client,
-    /// `None` unless the profile belongs to a development cluster.
-    local: Option<LocalCluster>,
-    out: Printer,
+    session: Session<'a>,
 }
 
 impl Service {
     /// Runs the command.
     pub async fn run(self, profile: &ProfileArg, out: Printer) -> anyhow::Result<CommandOutput> {
-        let Self::Add(add) = self;
+        let add = match self {
+            Self::Add(add) => add,
+            Self::Rotate(rotate) => return rotate.run(&Session::begin(profile, out)?).await,
+        };
         add.spec.check_options()?;
-        let client = profile.client()?;
-        let _turn = wait_for_turn(profile.path()?, out)?;
-        let folder =
-            Folder::open(add.dir.clone().unwrap_or_else(|| add.spec.name.as_str().into()), &add.spec, &client)?;
-        let local = LocalCluster::of_profile(profile.path()?, &client.profile().cluster);
-        add.run(&Setup { spec: &add.spec, folder, profile, client, local, out }).await
+        let session = Session::begin(profile, out)?;
+        let dir = add.dir.clone().unwrap_or_else(|| add.spec.name.as_str().into());
+        let folder = Folder::open(dir, &add.spec, &session.client)?;
+        add.run(&Setup { spec: &add.spec, folder, session }).await
     }
-}
-
-/// Commands with one profile run one after the other, because each would draft the same version of the bundle. If the
-/// file system has no locks, the nodes still refuse the second draft.
-fn wait_for_turn(profile: &Path, out: Printer) -> std::io::Result<File> {
-    let file = File::open(profile)?;
-    if let Err(TryLockError::WouldBlock) = file.try_lock() {
-        out.print_line("waiting for another `tally service add`");
-        file.lock()?;
-    }
-    Ok(file)
 }
 
 impl Add {
     async fn run(&self, setup: &Setup<'_>) -> anyhow::Result<CommandOutput> {
         let Setup { spec, folder, .. } = setup;
-        let active = setup.active_bundle().await?;
+        let active = setup.session.active_bundle().await?;
         let bundle = Bundle::load(&active.files)?;
         let create = self.creation(&bundle)?;
         let resource = setup.resource().await?;
         if !folder.is_enrolled_in(&bundle)? {
             setup.check_names(&bundle, resource.is_some())?;
-            spec.check_draft(&active.files, &setup.client.profile().tenant)?;
-            setup.local.iter().try_for_each(LocalCluster::check_short_time_lock)?;
+            spec.check_draft(&active.files, &setup.session.client.profile().tenant)?;
+            setup.session.local.iter().try_for_each(LocalCluster::check_short_time_lock)?;
         }
         if self.dry_run {
             let mut lines = vec!["dry run: nothing was created or written".into()];
             lines.extend(resource.is_none().then(|| field("would run", &create)));
             return Ok(setup.report("dry-run", &lines.join("\n"), &spec.rule()));
         }
-        folder.create(setup).await?;
+        folder.create(&setup.session).await?;
         if resource.is_none()
-            && let Err(error) = create.run(setup).await
+            && let Err(error) = create.run(&setup.session).await
         {
             let action = "the message above is about the command below; run it as advised, or with another profile, \
                  and then repeat `tally service add`";
@@ -135,7 +130,7 @@ impl Add {
         }
         setup.write_agent_config().await?;
         let mut steps = Vec::from_iter(setup.install_certificate().await?);
-        steps.extend(rollout::advance(setup).await?);
+        steps.extend(rollout::advance(&setup.session, setup).await?);
         if !steps.is_empty() {
             steps.push(NextStep::new(Actor::You, "after these steps, repeat this `tally service add` command"));
             let lines = [vec![format!("NOT READY: service {} needs the steps below", spec.name)], folder.key_lines()?];
@@ -172,19 +167,13 @@ impl Add {
 }
 
 impl Setup<'_> {
-    async fn active_bundle(&self) -> anyhow::Result<ActiveBundle> {
-        let advice =
-            "more than half of the profile's endpoints must have the same active bundle; see `tally node status`";
-        Fetch::in_memory(&self.client).await?.map_err(|_| anyhow::anyhow!(advice))
-    }
-
     /// Looks up the service's key, KEK or token domain. Fails if it exists but does not suit the template.
     async fn resource(&self) -> anyhow::Result<Option<Resource>> {
         let name = self.spec.resource();
         let found = match self.spec.template {
-            Template::Cards => self.client.domain(name).await.map(|_| None),
-            Template::Wrap => self.client.kek(name).await.map(|_| None),
-            Template::Jwt | Template::Artifacts | Template::Pay => self.client.exact_key(name).await.map(Some),
+            Template::Cards => self.session.client.domain(name).await.map(|_| None),
+            Template::Wrap => self.session.client.kek(name).await.map(|_| None),
+            Template::Jwt | Template::Artifacts | Template::Pay => self.session.client.exact_key(name).await.map(Some),
         };
         let is_absent = |reason| matches!(reason, Reason::KeyNotFound | Reason::DomainNotFound);
         let details = match found {
@@ -249,23 +238,26 @@ impl Setup<'_> {
             let issue = Line::new("cert sign")
                 .arg(self.folder.file("client.csr"))
                 .option("--client", self.spec.name.as_str())
-                .option("--authority", self.local.as_ref().map_or(Path::new("CA_DIR"), LocalCluster::dir))
+                .option("--authority", self.session.local.as_ref().map_or(Path::new("CA_DIR"), LocalCluster::dir))
                 .option("--out", &issued);
-            if self.local.is_none() {
+            if self.session.local.is_none() {
                 let action = format!("issue the certificate, and return it as {}", shell_quote(&issued));
                 return Ok(Some(NextStep::new(Actor::Authority, action).command(issue.to_string())));
             }
-            issue.run(self).await?;
+            issue.run(&self.session).await?;
         }
-        Line::new("cert install").arg(self.folder.dir()).arg(issued).run(self).await?;
+        Line::new("cert install").arg(self.folder.dir()).arg(issued).run(&self.session).await?;
         Ok(None)
     }
 
     /// The rules that name the service. The admins may have edited the template's.
     async fn active_rules(&self) -> anyhow::Result<String> {
-        let bundle = Bundle::load(&self.active_bundle().await?.files)?;
+        let bundle = Bundle::load(&self.session.active_bundle().await?.files)?;
         let client = format!("Client::\"{}\"", self.spec.name);
         let texts = bundle.full_rules().iter().map(|rule| rule.text.trim());
+        if !texts.clone().any(|text| self.spec.rule().starts_with(text)) {
+            self.session.out.note("the admins have changed or removed the template's rule; see `tally agent --check`");
+        }
         Ok(texts.filter(|text| text.contains(&client)).collect::<Vec<_>>().join("\n\n"))
     }
 
@@ -276,8 +268,25 @@ impl Setup<'_> {
         let json = json!({
             "state": state, "service": spec.name, "key": spec.resource(), "rule": rule, "dir": folder.dir(),
             "profile": folder.file(PROFILE), "card_file": folder.file(ENROLMENT_FILE),
-            "agent_config": folder.file(AGENT_CONFIG), "development": self.local.is_some(),
+            "agent_config": folder.file(AGENT_CONFIG), "development": self.session.local.is_some(),
         });
         CommandOutput::success(lines.join("\n"), json)
+    }
+}
+
+impl Change for Setup<'_> {
+    const CONFIRM: &'static str = "confirm the client's keys with its owner";
+
+    fn dir(&self) -> &Path {
+        self.folder.dir()
+    }
+
+    fn is_in(&self, bundle: &Bundle) -> anyhow::Result<bool> {
+        self.folder.is_enrolled_in(bundle)
+    }
+
+    async fn edit(&self, draft: &Path) -> anyhow::Result<Files> {
+        Line::new("policy enrol").arg(draft).arg(self.folder.file(ENROLMENT_FILE)).run(&self.session).await?;
+        self.spec.add_to(tally_cli_support::bundle::files(draft)?)
     }
 }

@@ -1,7 +1,7 @@
 //! A service's folder: a client's files, and a record of the options that it was created with.
 
-use super::Setup;
 use super::line::Line;
+use super::session::Session;
 use super::template::Spec;
 use crate::cert::holder::{ENROLMENT_FILE, ProfileToml, read_settings};
 use crate::enrolment::{Enrolment, Entry};
@@ -57,12 +57,12 @@ impl Folder {
     }
 
     /// Creates the client, unless it exists. It gets the endpoints and the CAs of the caller's profile.
-    pub(super) async fn create(&self, setup: &Setup<'_>) -> anyhow::Result<()> {
+    pub(super) async fn create(&self, session: &Session<'_>) -> anyhow::Result<()> {
         create_once(&self.dir, async |dir| {
-            let Profile { cluster, tenant, endpoints, .. } = setup.client.profile();
+            let Profile { cluster, tenant, endpoints, .. } = session.client.profile();
             let init = Line::new(&format!("client init --cluster={cluster} --tenant={tenant} --id={}", self.id));
-            init.option("--endpoint", endpoints.join(",")).arg(dir).run(setup).await?;
-            let profile = setup.profile.path()?;
+            init.option("--endpoint", endpoints.join(",")).arg(dir).run(session).await?;
+            let profile = session.profile.path()?;
             let trusted = profile.with_file_name("").join(read_settings::<ProfileToml>(profile)?.tls.ca);
             disk::create(&dir.join(authority::CERT), CertChain::read(&trusted)?.text()?, Mode::Public)?;
             // The folder holds private keys, and may be inside a Git repository.

@@ -1,6 +1,6 @@
 //! A `tally` command line. The same line is run on a development cluster, and printed for other people in production.
 
-use super::Setup;
+use super::session::Session;
 use clap::Parser as _;
 use std::fmt;
 use std::path::PathBuf;
@@ -26,14 +26,14 @@ impl Line {
     }
 
     /// Runs the command in this process, with the caller's profile, and discards its output.
-    pub(super) async fn exit(&self, setup: &Setup<'_>) -> anyhow::Result<Exit> {
+    pub(super) async fn exit(&self, session: &Session<'_>) -> anyhow::Result<Exit> {
         let command = crate::Args::try_parse_from(&self.0)?.command;
-        Ok(Box::pin(crate::run(command, setup.profile, setup.out)).await?.exit())
+        Ok(Box::pin(crate::run(command, session.profile, session.out)).await?.exit())
     }
 
     /// As [`Self::exit`], for a command that must succeed.
-    pub(super) async fn run(&self, setup: &Setup<'_>) -> anyhow::Result<()> {
-        anyhow::ensure!(self.exit(setup).await? == Exit::Done, "this step failed; run it to see why: {self}");
+    pub(super) async fn run(&self, session: &Session<'_>) -> anyhow::Result<()> {
+        anyhow::ensure!(self.exit(session).await? == Exit::Done, "this step failed; run it to see why: {self}");
         Ok(())
     }
 }

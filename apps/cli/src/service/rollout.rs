@@ -1,9 +1,8 @@
-//! Brings a service's roster entry and rule into the active bundle, as far as the caller can.
+//! Brings a change into the active bundle, as far as the caller can.
 
-use super::Setup;
 use super::folder::create_once;
 use super::line::Line;
-use crate::cert::holder::ENROLMENT_FILE;
+use super::session::Session;
 use crate::policy::ActiveBundle;
 use anyhow::Context as _;
 use futures_util::future::join_all;
@@ -16,7 +15,7 @@ use tally_cli_support::{bundle, clock};
 use tally_client::{Client, Exit, ProposalInfo};
 use tally_devtools::dev::local::SHORT_TIME_LOCK_MAX_MS;
 use tally_domain::next_step::{Actor, NextStep, shell_quote};
-use tally_policy::Bundle;
+use tally_policy::{Bundle, Files};
 
 const DRAFT: &str = "draft";
 const PREVIOUS: &str = "draft.bundle";
@@ -28,22 +27,32 @@ const ACTIVATION_TIMEOUT: Duration = Duration::from_millis(3 * SHORT_TIME_LOCK_M
 /// Short enough that a person does not notice it.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Returns the steps that remain. There are none if the active bundle has the service.
-pub(super) async fn advance(setup: &Setup<'_>) -> anyhow::Result<Vec<NextStep>> {
-    // The pending bundle may be this service's. If it is another's, a second draft would compete with it. It is read
+/// A change of the bundle.
+pub(super) trait Change {
+    /// What the admins do before they sign.
+    const CONFIRM: &'static str;
+
+    /// The folder for its drafts.
+    fn dir(&self) -> &Path;
+
+    fn is_in(&self, bundle: &Bundle) -> anyhow::Result<bool>;
+
+    /// Returns the files of the draft in this folder, with the change.
+    async fn edit(&self, draft: &Path) -> anyhow::Result<Files>;
+}
+
+/// Returns the steps that remain. There are none if the active bundle has the change.
+pub(super) async fn advance<C: Change>(session: &Session<'_>, wanted: &C) -> anyhow::Result<Vec<NextStep>> {
+    // The pending bundle may have this change. If it has another, a second draft would compete with it. It is read
     // before the active bundle, because it may become active in between.
-    let mut pending = pending_change(&setup.client).await?;
+    let mut pending = pending_change(&session.client).await?;
     let soon = clock::now().plus(SHORT_TIME_LOCK_MAX_MS);
-    if let Some(change) = pending.take_if(|change| setup.local.is_some() && change.due <= Some(soon)) {
-        wait_until_settled(setup, change.name.version).await?;
+    if let Some(change) = pending.take_if(|change| session.local.is_some() && change.due <= Some(soon)) {
+        wait_until_settled(session, change.name.version).await?;
     }
-    let active = setup.active_bundle().await?;
+    let active = session.active_bundle().await?;
     let bundle = Bundle::load(&active.files)?;
-    if setup.folder.is_enrolled_in(&bundle)? {
-        let template = setup.spec.rule();
-        if !bundle.full_rules().iter().any(|rule| template.starts_with(rule.text.trim())) {
-            setup.out.note("the admins have changed or removed the template's rule; see `tally agent --check`");
-        }
+    if wanted.is_in(&bundle)? {
         return Ok(Vec::new());
     }
     if let Some(change) = pending {
@@ -52,20 +61,20 @@ pub(super) async fn advance(setup: &Setup<'_>) -> anyhow::Result<Vec<NextStep>> 
         let action = format!("wait until the pending bundle {version} is active or vetoed; it is due at {due}");
         return Ok(vec![NextStep::new(Actor::You, action).command("tally policy history")]);
     }
-    let dir = write_draft(setup, &active, bundle.version()).await?;
+    let dir = write_draft(wanted, &active, bundle.version()).await?;
     let sign = Line::new("policy sign")
         .arg(dir.join(DRAFT))
         .option("--previous", dir.join(PREVIOUS))
         .option("--out", dir.join(SIGNED));
     let propose = Line::new("policy propose").arg(dir.join(SIGNED));
-    let Some(local) = &setup.local else { return Ok(admin_steps(&dir, sign, &propose, &bundle)) };
-    local.admin_keys().fold(sign, |line, key| line.option("--key", key)).run(setup).await?;
+    let Some(local) = &session.local else { return Ok(admin_steps(&dir, C::CONFIRM, sign, &propose, &bundle)) };
+    local.admin_keys().fold(sign, |line, key| line.option("--key", key)).run(session).await?;
     // `Unavailable` means that a very short time lock has ended, and the votes are still missing.
-    let exit = propose.exit(setup).await?;
+    let exit = propose.exit(session).await?;
     anyhow::ensure!(matches!(exit, Exit::Done | Exit::Unavailable), "the nodes refuse the bundle; see why: {propose}");
-    wait_until_settled(setup, active.next_version).await?;
+    wait_until_settled(session, active.next_version).await?;
     anyhow::ensure!(
-        setup.folder.is_enrolled_in(&Bundle::load(&setup.active_bundle().await?.files)?)?,
+        wanted.is_in(&Bundle::load(&session.active_bundle().await?.files)?)?,
         "bundle {} was vetoed or superseded; run the command again for a new draft",
         active.next_version
     );
@@ -73,14 +82,13 @@ pub(super) async fn advance(setup: &Setup<'_>) -> anyhow::Result<Vec<NextStep>> 
 }
 
 /// The folder is named after both versions, so that a draft is reused only while it can become the next bundle.
-async fn write_draft(setup: &Setup<'_>, active: &ActiveBundle, version: u64) -> anyhow::Result<PathBuf> {
-    let dir = setup.folder.file(&format!("policy-{version}-to-{}", active.next_version));
+async fn write_draft(change: &impl Change, active: &ActiveBundle, version: u64) -> anyhow::Result<PathBuf> {
+    let dir = change.dir().join(format!("policy-{version}-to-{}", active.next_version));
     create_once(&dir, async |dir| {
         let draft = dir.join(DRAFT);
         disk::create(&dir.join(PREVIOUS), &active.signed, Mode::Public)?;
         bundle::create(&draft, &active.draft()?)?;
-        Line::new("policy enrol").arg(&draft).arg(setup.folder.file(ENROLMENT_FILE)).run(setup).await?;
-        let files = setup.spec.add_to(bundle::files(&draft)?)?;
+        let files = change.edit(&draft).await?;
         std::fs::remove_dir_all(&draft)?;
         bundle::create(&draft, &files)
     })
@@ -88,9 +96,9 @@ async fn write_draft(setup: &Setup<'_>, active: &ActiveBundle, version: u64) -> 
     Ok(dir)
 }
 
-fn admin_steps(dir: &Path, sign: Line, propose: &Line, active: &Bundle) -> Vec<NextStep> {
+fn admin_steps(dir: &Path, confirm: &str, sign: Line, propose: &Line, active: &Bundle) -> Vec<NextStep> {
     let review = format!(
-        "take {}, which has no secrets, confirm the client's keys with its owner, review and sign; signatures needed: {}",
+        "take {}, which has no secrets, {confirm}, review and sign; signatures needed: {}",
         shell_quote(dir),
         active.admins().needed().unwrap_or_default()
     );
@@ -113,10 +121,10 @@ fn is_pending(proposal: &ProposalInfo) -> bool {
 }
 
 /// Waits until the bundle is no longer pending at any node that answers, so that the service can call any of them.
-async fn wait_until_settled(setup: &Setup<'_>, version: u64) -> anyhow::Result<()> {
-    setup.out.print_line(&format!("waiting for the time lock of bundle {version}"));
+async fn wait_until_settled(session: &Session<'_>, version: u64) -> anyhow::Result<()> {
+    session.out.print_line(&format!("waiting for the time lock of bundle {version}"));
     let _progress = Progress::start("waiting", None);
-    let nodes: Vec<_> = (0..).map_while(|index| Some(setup.client.only(index)?.once())).collect();
+    let nodes: Vec<_> = (0..).map_while(|index| Some(session.client.only(index)?.once())).collect();
     let is_settled = async || {
         let histories = join_all(nodes.iter().map(Client::policy_history)).await;
         let known: Vec<_> = histories.iter().flatten().flatten().filter(|p| p.name.version == version).collect();
