@@ -1,6 +1,7 @@
 //! `tally service add`: its tutorial, each template, and the steps in production.
 
 use super::Terminal;
+use crate::harness::stock;
 use serde_json::{Value, json};
 
 const PAGE: &str = include_str!("../../../docs/start/first-service.md");
@@ -39,8 +40,10 @@ impl Terminal {
 
 #[test]
 fn five_commands_give_a_signature_and_each_template_permits_only_its_job() {
-    assert_eq!(super::steps(PAGE).len(), 5);
+    let signing = PAGE.lines().filter_map(|line| line.strip_prefix("$ ")).nth(4).unwrap();
+    assert!(signing.starts_with("grpcurl ") && include_str!("../../../README.md").contains(signing));
     let mut terminal = Terminal::new();
+    terminal.run(&format!("export PATH={}:$PATH", stock::grpc_tools().display()));
     terminal.follow(PAGE);
     terminal.run("export TALLY_PROFILE=my-cluster/client/profile.toml");
     tokens_are_restricted(&terminal);
