@@ -15,6 +15,8 @@ RULES = """
 when { [Key::"here", Key::"there", Key::"odd"].contains(resource) };
 @id("no-long-digests") forbid (principal, action == Action::"sign_raw", resource)
 when { resource == Key::"release" && context.raw.bytes > 32 };
+@id("create") permit (principal, action == Action::"create_key", resource == Key::"release.v2");
+@id("stolen") forbid (principal, action == Action::"sign_message", resource == Key::"release");
 @id("odd") forbid (principal, action == Action::"sign_message", resource) when { Key::"odd" == resource };
 """
 LIMITS = '[[limit]]\nid = "releases"\nkey = "release"\naction = "sign_raw"\ncount = 2\nper = "1d"\n'
@@ -49,9 +51,12 @@ class Versions(unittest.TestCase):
         old = self.enterContext(new_agent("[keys.release]"))
         self.assertIn('id = "releases-v2"', self.rotate(old, "--dry-run")["changes"])
         self.assertNotIn("release.v2", shared.run("key list"))
-        rotated = self.rotate(old)
+        rotated = self.rotate(old, "--without stolen")
+        self.assertNotIn("stolen", rotated["changes"])
         self.assertEqual((rotated["state"], rotated["key"], rotated["home"]), ("ready", "release.v2", "node-2"))
-        self.assertEqual(self.rotate(old)["agent_lines"], rotated["agent_lines"])
+        self.assertEqual(self.rotate(old, "--without stolen")["agent_lines"], rotated["agent_lines"])
+        self.assertIn("stolen-v2", self.rotate(old, "--dry-run")["changes"])
+        self.assertIn("exists already", str(self.rotate(old, "--dir elsewhere", code=2)))
 
         # A retry gets no second signature, whichever replica has the first call.
         new = self.enterContext(new_agent("\n".join(["[keys.release]", *rotated["agent_lines"]])))
@@ -61,7 +66,7 @@ class Versions(unittest.TestCase):
             self.assertEqual(sign(second, "release", rule)["reason"], "IDEMPOTENCY_KEY_REUSED")
         self.assertNotIn("warning", new.log())
 
-        lines = rotated["agent_lines"][:1] + self.rotate(new)["agent_lines"]
+        lines = rotated["agent_lines"] + self.rotate(new)["agent_lines"]
         newest = self.enterContext(new_agent("\n".join(["[keys.release]", *lines])))
         self.assertEqual(sign(newest, "release", "long", 48)["metadata"]["rule"], "no-long-digests")
         outcomes = [sign(newest, "release", f"third {n}") for n in range(3)]
@@ -71,8 +76,10 @@ class Versions(unittest.TestCase):
 
         self.assertEqual(shared.tally("freeze --key release")["other_versions"], ["release.v2", "release.v3"])
         shared.tally("key retire release.v2 --yes")
-        frozen = shared.tally(f"freeze --key release --agent-config {newest.config}")
+        # This replica does not list version 3 yet.
+        frozen = shared.tally(f"freeze --key release --agent-config {new.config}")
         self.assertEqual((frozen["not_yet_stopped"], len(frozen["versions"])), ([], 3))
+        self.assertIn("tally unfreeze --key release.v3", shared.run("unfreeze --key release --dry-run"))
         self.assertEqual([sign(agent, "release", agent.url)["reason"] for agent in (old, newest)], ["FROZEN"] * 2)
         self.assertEqual(self.rotate(old, "--dry-run")["key"], "release.v4")
 

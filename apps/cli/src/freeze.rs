@@ -27,7 +27,7 @@ pub struct Freeze {
     /// The key to freeze. By default, the whole cluster is frozen.
     #[arg(long, value_name = "KEY")]
     key: Option<KeyName>,
-    /// Freeze every version that this configuration of an agent lists for the name in --key.
+    /// Freeze every version that this configuration of an agent lists for --key, and every key named KEY.vN.
     #[arg(long, value_name = "FILE", requires = "key", conflicts_with = "request_id")]
     agent_config: Option<PathBuf>,
     /// A free-text note to record with the request in the audit logs.
@@ -211,8 +211,9 @@ fn freezes_named_earlier(
     Ok(spec.filter(|spec| spec.scope == *scope).map(|spec| spec.lifts))
 }
 
+/// Whether a freeze affects the callers of this scope. Those of a key also use its other versions.
 fn overlaps(scope: &Scope, freeze: &FreezeInfo) -> bool {
-    *scope == Scope::All || freeze.scope == Scope::All || freeze.scope == *scope
+    scope.key().zip(freeze.scope.key()).is_none_or(|(key, frozen)| versions::are_versions(key, frozen))
 }
 
 /// Describes the other freezes that overlap the scope and remain in force.

@@ -80,7 +80,7 @@ pub(crate) struct KeyConfig {
     pub(crate) tool_valid_for: Option<Span>,
     /// If there are any, the table's name stands for them, and the highest signs.
     #[serde(default)]
-    versions: BTreeMap<VersionNumber, versions::VersionConfig>,
+    pub(crate) versions: BTreeMap<VersionNumber, versions::VersionConfig>,
 }
 
 /// The calls that are enabled for a token domain.

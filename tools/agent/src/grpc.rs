@@ -58,7 +58,7 @@ impl<Running> AsRef<[u8]> for Unsent<Running> {
     }
 }
 
-/// A health check needs no access token, because a kubelet cannot send one.
+/// A health check needs no access token, like `/readyz`.
 pub(crate) fn access(head: &Parts) -> Access {
     if service_and_method(head).0 == HEALTH { Access::Public } else { Access::Private }
 }

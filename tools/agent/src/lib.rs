@@ -114,17 +114,15 @@ pub fn serve(config: &Path) -> anyhow::Result<()> {
     })
 }
 
-/// Returns the cluster's keys that a name stands for in a configuration file, by version number. It reads no other file.
+/// Returns the versions that a configuration file lists for a name, which may be none. It reads no other file.
 ///
 /// # Errors
 /// If the file is invalid, or does not serve the name.
 pub fn key_versions(config: &Path, name: &KeyName) -> anyhow::Result<BTreeMap<u32, KeyName>> {
-    let settings = Config::load(config)?;
-    anyhow::ensure!(
-        settings.keys.contains_key(name),
-        UsageError(format!("{} has no table [keys.{name}]; give the name that callers use", config.display()))
-    );
-    Ok(settings.versions(name).into_iter().map(|(number, key)| (number.0, key.clone())).collect())
+    let missing =
+        || UsageError(format!("{} has no table [keys.{name}]; give the name that callers use", config.display()));
+    let table = Config::load(config)?.keys.remove(name).ok_or_else(missing)?;
+    Ok(table.versions.into_iter().map(|(number, version)| (number.0, version.key)).collect())
 }
 
 /// Keeps the sender's thread running. It ends with the process, which is safe at any step.

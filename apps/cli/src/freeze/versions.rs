@@ -1,4 +1,4 @@
-//! Freezes a key that has versions. Only an agent's configuration says which keys of the cluster they are.
+//! Freezes a key that has versions. An agent's configuration lists them, and `tally service rotate` names them `NAME.vN`.
 
 use super::Freeze;
 use crate::service::without_version;
@@ -10,48 +10,77 @@ use tally_cli_support::profile::ProfileArg;
 use tally_client::{Client, Exit};
 use tally_domain::{KeyName, Scope};
 
-/// The search for other versions is only advice, and must not hold up the report of a freeze.
+/// The search for other versions must not hold up the report of a freeze.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Freezes all versions, the signing one first. A failure does not spare the others.
+const SEARCH_FAILED: &str = "not known, because the nodes have not listed their keys; run `tally key list`";
+
+pub fn are_versions(one: &KeyName, other: &KeyName) -> bool {
+    without_version(one.as_str(), ".v") == without_version(other.as_str(), ".v")
+}
+
+/// Freezes the listed versions, the signing one first, and then any that only other agents list. A failure does not
+/// spare the others.
 pub async fn freeze_all(
     freeze: &Freeze,
     name: &KeyName,
     agent_config: &Path,
     profile: &ProfileArg,
 ) -> anyhow::Result<CommandOutput> {
-    let versions = tally_agent::key_versions(agent_config, name)?;
+    let mut listed: Vec<_> = tally_agent::key_versions(agent_config, name)?.into_values().rev().collect();
+    listed.extend(listed.is_empty().then(|| name.clone()));
     let client = profile.client()?;
-    let mut results = CommandOutput::success("", json!({}));
-    let mut failed = Vec::new();
-    for key in versions.values().rev() {
+    let impose = async |key: &KeyName| {
         let outcome = freeze.impose(&client, profile, Scope::Key(key.clone())).await;
-        let result = outcome.unwrap_or_else(|error| CommandOutput::failure(&error));
-        if result.exit() != Exit::Done {
-            failed.push(key.as_str());
-        }
-        results = results.with_part(key.as_str(), result);
+        (key.clone(), outcome.unwrap_or_else(|error| CommandOutput::failure(&error)))
+    };
+
+    let mut results = Vec::new();
+    for key in &listed {
+        results.push(impose(key).await);
+    }
+    let unlisted = active_versions(&client, name, &listed).await;
+    for key in unlisted.iter().flatten() {
+        results.push(impose(key).await);
     }
 
-    let headline = match failed.as_slice() {
-        [] => format!("FROZEN every version of {name}"),
-        _ => format!("NOT FROZEN: these versions of {name} may still sign: {}", failed.join(", ")),
-    };
-    let summary = CommandOutput::success(headline, json!({ "name": name, "not_yet_stopped": failed }));
-    Ok(summary.with_part("versions", results))
+    let failed = results.iter().filter(|(_, result)| result.exit() != Exit::Done);
+    let mut usable: Vec<_> = failed.map(|(key, _)| key.to_string()).collect();
+    // Scripts take an empty list for success, so a pattern stands for what cannot be named.
+    usable.extend(unlisted.is_none().then(|| format!("{name}.v*")));
+    let mut lines = vec![match usable.as_slice() {
+        [] => {
+            format!("FROZEN every version of {name} that {} lists, or that is named {name}.vN", agent_config.display())
+        }
+        _ => format!("NOT FROZEN: these versions of {name} may still sign: {}", usable.join(", ")),
+    }];
+    lines.extend(unlisted.is_none().then(|| field("other versions", SEARCH_FAILED)));
+
+    let exit = if unlisted.is_some() { Exit::Done } else { Exit::Unavailable };
+    let summary = CommandOutput::with_exit(exit, lines.join("\n"), json!({ "name": name, "not_yet_stopped": usable }));
+    let add = |all: CommandOutput, (key, result): (KeyName, _)| all.with_part(key.as_str(), result);
+    Ok(summary.with_part("versions", results.into_iter().fold(CommandOutput::success("", json!({})), add)))
 }
 
-/// Adds the keys that still sign and are named as `tally service rotate` names the versions of this one.
+/// Adds the other versions of a frozen key that still sign.
 pub async fn with_other_versions(output: CommandOutput, client: &Client, frozen: &KeyName) -> CommandOutput {
-    let Ok(Ok(keys)) = tokio::time::timeout(SEARCH_TIMEOUT, client.exact_keys()).await else { return output };
-    let name = without_version(frozen.as_str(), ".v");
-    let active = keys.iter().filter(|details| details.key.state == "active").map(|details| details.key.name.as_str());
-    let others: Vec<_> = active.filter(|key| *key != frozen.as_str() && without_version(key, ".v") == name).collect();
-    if others.is_empty() {
-        return output;
-    }
-
-    let advice = format!("to freeze every version: tally freeze --key {name} --agent-config FILE");
-    let text = field("STILL SIGNING", format!("{}; {advice}", others.join(", ")));
+    let others = active_versions(client, frozen, std::slice::from_ref(frozen)).await;
+    let text = match others.as_deref() {
+        None => field("other versions", SEARCH_FAILED),
+        Some([]) => return output,
+        Some(others) => {
+            let others = others.iter().map(KeyName::as_str).collect::<Vec<_>>().join(", ");
+            let name = without_version(frozen.as_str(), ".v");
+            let command = format!("tally freeze --key {name} --agent-config FILE");
+            field("STILL SIGNING", format!("{others}; to freeze every version: {command}"))
+        }
+    };
     output.with_part("other_versions", CommandOutput::success(text, json!(others)))
+}
+
+/// The active keys that are named like versions of `name`, other than the `known` ones. `None` if no node tells.
+async fn active_versions(client: &Client, name: &KeyName, known: &[KeyName]) -> Option<Vec<KeyName>> {
+    let keys = tokio::time::timeout(SEARCH_TIMEOUT, client.exact_keys()).await.ok()?.ok()?;
+    let active = keys.into_iter().filter(|details| details.key.state == "active").map(|details| details.key.name);
+    Some(active.filter(|key| are_versions(key, name) && !known.contains(key)).collect())
 }

@@ -13,6 +13,8 @@ pub struct Successor {
     pub new: KeyName,
     /// The new key's version number.
     pub number: u32,
+    /// The IDs of the rules and limits that must not apply to the new key.
+    pub without: Vec<String>,
 }
 
 /// Removes a version from the end of a name, such as `.v2` for the separator `.v`.
@@ -22,13 +24,35 @@ pub fn without_version<'a>(name: &'a str, separator: &str) -> &'a str {
 }
 
 impl Successor {
-    /// Whether the bundle names the new key. One that does not name the old key needs no change.
+    /// Whether each rule and limit of the old key has its counterpart. Otherwise the new key could escape a limit.
     pub fn is_in(&self, bundle: &Bundle) -> bool {
-        let names = |key: &KeyName| {
-            bundle.full_rules().iter().any(|rule| mentions(&rule.ast, &entity(key)) > 0)
-                || bundle.limits().iter().any(|limit| limit.scope.key.as_deref() == Some(key.as_str()))
+        self.missing_rules(bundle).is_empty() && self.missing_limits(bundle).is_empty()
+    }
+
+    /// The old key's rules that have no counterpart yet. The admins may have edited a copy, so only its ID counts.
+    pub fn missing_rules<'a>(&self, bundle: &'a Bundle) -> Vec<&'a Rule> {
+        let rules = bundle.full_rules();
+        let names = |rule: &Rule, key| mentions(&rule.ast, &entity(key)) > 0;
+        let has_counterpart = |rule: &Rule| {
+            let id = if self.is_scoped(rule) { self.id_of_copy(&rule.id) } else { rule.id.clone() };
+            rules.iter().any(|other| other.id == id && names(other, &self.new))
         };
-        names(&self.new) || !names(&self.old)
+        let wanted = rules.iter().filter(|rule| names(rule, &self.old) && !self.without.contains(&rule.id));
+        wanted.filter(|rule| !has_counterpart(rule)).collect()
+    }
+
+    fn missing_limits(&self, bundle: &Bundle) -> Vec<String> {
+        let ids_of = |key: &KeyName| -> Vec<String> {
+            let limits = bundle.limits().iter().filter(|limit| limit.scope.key.as_deref() == Some(key.as_str()));
+            limits.map(|limit| limit.id.to_string()).collect()
+        };
+        let copies = ids_of(&self.new);
+        let wanted = ids_of(&self.old).into_iter().filter(|id| !self.without.contains(id));
+        wanted.filter(|id| !copies.contains(&self.id_of_copy(id))).collect()
+    }
+
+    fn is_scoped(&self, rule: &Rule) -> bool {
+        rule.ast.pointer("/resource/entity") == Some(&entity(&self.old))
     }
 
     /// Returns the changed files, and the text of the new or changed rules and limits.
@@ -36,8 +60,8 @@ impl Successor {
         let read = |path| anyhow::Ok(text::read(files.get(path).map_or(&[][..], Vec::as_slice))?.to_string());
         let mut rules = read(RULES)?;
         let mut changes = Vec::new();
-        for rule in Bundle::load(&files)?.full_rules().iter().filter(|rule| mentions(&rule.ast, &entity(&self.old)) > 0)
-        {
+        let bundle = Bundle::load(&files)?;
+        for rule in self.missing_rules(&bundle) {
             let (changed, replacement) = self.extend(rule)?;
             ensure!(rules.contains(rule.text.trim()), "cannot find the rule {} in {RULES}", rule.id);
             rules = rules.replacen(rule.text.trim(), &replacement, 1);
@@ -45,7 +69,7 @@ impl Successor {
         }
 
         let limits = read(LIMITS)?;
-        let copies = self.copy_limits(&limits)?;
+        let copies = self.copy_limits(&limits, &self.missing_limits(&bundle))?;
         if let Some(copies) = &copies {
             files.insert(LIMITS.into(), format!("{limits}\n{copies}").into_bytes());
         }
@@ -61,10 +85,9 @@ impl Successor {
     fn extend(&self, rule: &Rule) -> anyhow::Result<(String, String)> {
         let [old, new] = [&self.old, &self.new].map(|key| format!("Key::\"{key}\""));
         let text = rule.text.trim();
-        let key = entity(&self.old);
-        let mut is_complete = text.matches(&old).count() == mentions(&rule.ast, &key);
+        let mut is_complete = text.matches(&old).count() == mentions(&rule.ast, &entity(&self.old));
 
-        let texts = if rule.ast.pointer("/resource/entity") == Some(&key) {
+        let texts = if self.is_scoped(rule) {
             let (before, rest) = text.split_at(text.find("@id").unwrap_or_default());
             let rest = rest.replacen(&format!("\"{}\"", rule.id), &format!("\"{}\"", self.id_of_copy(&rule.id)), 1);
             let copy = format!("{before}{rest}").replace(&old, &new);
@@ -85,13 +108,13 @@ impl Successor {
         Ok(texts)
     }
 
-    fn copy_limits(&self, limits: &str) -> anyhow::Result<Option<String>> {
+    fn copy_limits(&self, limits: &str, ids: &[String]) -> anyhow::Result<Option<String>> {
         let file: toml::Table = limits.parse()?;
         let mut copies = Vec::new();
         for limit in file.get("limit").and_then(toml::Value::as_array).into_iter().flatten() {
-            let text = |field| limit.get(field).and_then(toml::Value::as_str).unwrap_or_default();
-            if let Some(mut copy) = limit.as_table().filter(|_| text("key") == self.old.as_str()).cloned() {
-                copy.insert("id".into(), self.id_of_copy(text("id")).into());
+            let id = limit.get("id").and_then(toml::Value::as_str).unwrap_or_default();
+            if let Some(mut copy) = limit.as_table().filter(|_| ids.iter().any(|wanted| wanted == id)).cloned() {
+                copy.insert("id".into(), self.id_of_copy(id).into());
                 copy.insert("key".into(), self.new.as_str().into());
                 copies.push(format!("[[limit]]\n{copy}"));
             }
