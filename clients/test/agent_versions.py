@@ -41,6 +41,11 @@ def sign(agent: Agent, name: str, key: str, size: int = 32) -> Any:
     return agent.call("POST", f"/v1/keys/{name}/sign/digest", {"digest": "07" * size}, {"Idempotency-Key": key}).json
 
 
+def only_keys_are_frozen() -> bool:
+    nodes = cluster.shared().tally("node status", codes=range(7))["nodes"]
+    return all(freeze["key"] for node in nodes for freeze in node["freezes"])
+
+
 class Versions(unittest.TestCase):
     def rotate(self, agent: Agent, options: str = "", name: str = "release", code: int = 0) -> Any:
         return cluster.shared().tally(f"service rotate {name} --agent-config {agent.config} {options}", [code])
@@ -74,11 +79,16 @@ class Versions(unittest.TestCase):
             [o.get("rule") or o["metadata"]["limit"] for o in outcomes], 2 * ["release-v3"] + ["releases-v3"]
         )
 
-        self.assertEqual(shared.tally("freeze --key release")["other_versions"], ["release.v2", "release.v3"])
         shared.tally("key retire release.v2 --yes")
+        # An incident begins with a freeze of everything, which is then narrowed.
+        shared.tally("freeze")
+        self.assertEqual(shared.tally("freeze --key release")["other_versions"], ["release.v3"])
         # This replica does not list version 3 yet.
         frozen = shared.tally(f"freeze --key release --agent-config {new.config}")
         self.assertEqual((frozen["not_yet_stopped"], len(frozen["versions"])), ([], 3))
+        shared.tally("unfreeze")
+        cluster.wait_for("the end of the cluster's freeze", only_keys_are_frozen)
+        self.assertNotIn("other_versions", shared.tally("freeze --key release"))
         self.assertIn("tally unfreeze --key release.v3", shared.run("unfreeze --key release --dry-run"))
         self.assertEqual([sign(agent, "release", agent.url)["reason"] for agent in (old, newest)], ["FROZEN"] * 2)
         self.assertEqual(self.rotate(old, "--dry-run")["key"], "release.v4")

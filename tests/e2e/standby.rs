@@ -12,9 +12,10 @@ use crate::harness::wait::wait_until;
 use crate::hsm_faults::Faults;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tally_domain::{KekChange, KekNumber, Reason, SecretBytes};
+use tally_domain::{HsmScheme, KekChange, KekNumber, Purpose, Reason, SecretBytes};
 use tally_hsm_adapter::testing::SoftHsmToken;
 use tally_hsm_adapter::{PinSource, RemoteConfig, RemoteHsm, Role};
+use tally_monitor::check_cluster;
 use tally_ports::hsm::{HsmError, IndexKeyId, VaultHsm as _};
 use tally_tokenization::{DomainChange, RotatedKey};
 
@@ -56,6 +57,7 @@ async fn standby_hsm_wraps_while_the_primary_is_down_but_creates_no_keys() {
     let (cluster, faults) = with_standby().await;
     let client = cluster.at(0);
     create_kek(&client, "vault", 0).await.unwrap();
+    create_hsm(&client, "seal", &in_hsm_of(0, HsmScheme::EcdsaP256, Purpose::Message)).await.unwrap();
     let before = wrap(&client, "vault", b"before the primary is lost").await.unwrap();
     change(&client, "vault", KekChange::Rotate).await.unwrap();
     for number in [1, 2] {
@@ -78,6 +80,9 @@ async fn standby_hsm_wraps_while_the_primary_is_down_but_creates_no_keys() {
     let up =
         ["primary", "standby"].map(|token| telemetry::value(&numbers, &format!("tally_hsm_up{{token=\"{token}\"}}")));
     assert_eq!(up, [0.0, 1.0]);
+    check_cluster(&client, &[key("vault")], &[]).await.unwrap();
+    let unready = format!("{:?}", check_cluster(&client, &[key("seal")], &[]).await);
+    assert!(unready.contains("HsmUnavailable"), "{unready}");
 
     faults.set_rules("");
     wait_until("the primary token is back", async || client.node().await.unwrap().hsm.error.is_none()).await;

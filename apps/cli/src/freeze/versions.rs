@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 use tally_cli_support::output::{CommandOutput, field};
 use tally_cli_support::profile::ProfileArg;
-use tally_client::{Client, Exit};
+use tally_client::{Client, ClientError, Exit};
 use tally_domain::{KeyName, Scope};
 
 /// The search for other versions must not hold up the report of a freeze.
@@ -39,7 +39,7 @@ pub async fn freeze_all(
     for key in &listed {
         results.push(impose(key).await);
     }
-    let unlisted = active_versions(&client, name, &listed).await;
+    let unlisted = search(other_versions(&client, name, &listed)).await;
     for key in unlisted.iter().flatten() {
         results.push(impose(key).await);
     }
@@ -62,9 +62,17 @@ pub async fn freeze_all(
     Ok(summary.with_part("versions", results.into_iter().fold(CommandOutput::success("", json!({})), add)))
 }
 
-/// Adds the other versions of a frozen key that still sign.
+/// Adds the other versions of a frozen key that have no freeze of their own.
 pub async fn with_other_versions(output: CommandOutput, client: &Client, frozen: &KeyName) -> CommandOutput {
-    let others = active_versions(client, frozen, std::slice::from_ref(frozen)).await;
+    let others = search(async {
+        let mut others = other_versions(client, frozen, std::slice::from_ref(frozen)).await?;
+        if !others.is_empty() {
+            let freezes = client.freezes().await?;
+            others.retain(|key| !freezes.iter().any(|freeze| freeze.scope.key() == Some(key)));
+        }
+        Ok(others)
+    })
+    .await;
     let text = match others.as_deref() {
         None => field("other versions", SEARCH_FAILED),
         Some([]) => return output,
@@ -78,9 +86,15 @@ pub async fn with_other_versions(output: CommandOutput, client: &Client, frozen:
     output.with_part("other_versions", CommandOutput::success(text, json!(others)))
 }
 
-/// The active keys that are named like versions of `name`, other than the `known` ones. `None` if no node tells.
-async fn active_versions(client: &Client, name: &KeyName, known: &[KeyName]) -> Option<Vec<KeyName>> {
-    let keys = tokio::time::timeout(SEARCH_TIMEOUT, client.exact_keys()).await.ok()?.ok()?;
-    let active = keys.into_iter().filter(|details| details.key.state == "active").map(|details| details.key.name);
-    Some(active.filter(|key| are_versions(key, name) && !known.contains(key)).collect())
+/// The keys that are named like versions of `name`, other than the `known` ones. Frozen keys count, because their
+/// freeze may be that of the whole cluster, which is lifted first.
+async fn other_versions(client: &Client, name: &KeyName, known: &[KeyName]) -> Result<Vec<KeyName>, ClientError> {
+    let keys = client.exact_keys().await?.into_iter().map(|details| details.key);
+    let usable = keys.filter(|key| matches!(key.state.as_str(), "active" | "frozen")).map(|key| key.name);
+    Ok(usable.filter(|key| are_versions(key, name) && !known.contains(key)).collect())
+}
+
+/// Returns `None` if no node answers in time.
+async fn search(keys: impl Future<Output = Result<Vec<KeyName>, ClientError>>) -> Option<Vec<KeyName>> {
+    tokio::time::timeout(SEARCH_TIMEOUT, keys).await.ok()?.ok()
 }

@@ -107,8 +107,11 @@ fn admin_steps(dir: &Path, confirm: &str, sign: Line, propose: &Line, active: &B
         NextStep::new(Actor::Admin, review)
             .command(Line::new("policy diff ACTIVE").arg(dir.join(DRAFT)).to_string())
             .command(sign.option("--key", "ADMIN_KEY").to_string()),
-        NextStep::new(Actor::Admin, format!("send the bundle to the nodes, where it is time-locked for {time_lock}"))
-            .command(propose.to_string()),
+        NextStep::new(
+            Actor::Admin,
+            format!("send the bundle to the nodes, where it is time-locked for up to {time_lock}"),
+        )
+        .command(propose.to_string()),
     ]
 }
 

@@ -4,6 +4,7 @@ use super::{CONNECTION_AGE_MAX, CONNECTIONS_MAX, HEAD_MAX_BYTES, HEAD_TIMEOUT, L
 use crate::guard::Access;
 use crate::problem::Problem;
 use crate::{bodies, grpc};
+use futures_util::FutureExt as _;
 use http::StatusCode;
 use hyper::body::Incoming;
 use hyper::server::conn::http2;
@@ -15,7 +16,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::timeout;
 
 /// Maximum running calls of each listener. HTTP/1 has the same bound, because each of its connections has one call.
@@ -23,6 +24,10 @@ const CALLS_MAX: u32 = CONNECTIONS_MAX as u32;
 
 /// What a call may send before the agent has room for its message.
 const CALL_WINDOW_BYTES: u32 = 16 * 1024;
+
+/// The time for an idle peer to notice that its connection is ending. An idle client in Python or C++ reads its socket
+/// only every five seconds, and its next call fails if the connection is gone before that.
+const GOAWAY_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The free places for the calls of one listener. Health checks have their own, because strangers may send them.
 pub(super) struct Calls {
@@ -41,7 +46,7 @@ struct Connection {
     listener: Listener,
     /// The number of its running calls.
     running: watch::Sender<usize>,
-    must_close: Notify,
+    must_close: watch::Sender<bool>,
 }
 
 /// A call that has passed the guard, until its response has been sent.
@@ -67,8 +72,11 @@ impl<Call: Future + 'static> hyper::rt::Executor<Call> for SameThread {
 }
 
 pub(super) async fn serve(listener: &Listener, stream: impl AsyncRead + AsyncWrite + Unpin) -> hyper::Result<()> {
-    let state =
-        Rc::new(Connection { listener: listener.clone(), running: watch::Sender::new(0), must_close: Notify::new() });
+    let state = Rc::new(Connection {
+        listener: listener.clone(),
+        running: watch::Sender::new(0),
+        must_close: watch::Sender::new(false),
+    });
     let service = service_fn(|request| {
         let state = state.clone();
         async move { Ok::<_, Infallible>(state.respond(request).await) }
@@ -81,8 +89,7 @@ pub(super) async fn serve(listener: &Listener, stream: impl AsyncRead + AsyncWri
 
     tokio::select! {
         outcome = connection.as_mut() => return outcome,
-        _ = timeout(CONNECTION_AGE_MAX, listener.stopped()) => (),
-        () = state.must_close.notified() => (),
+        _ = timeout(CONNECTION_AGE_MAX, state.must_end()) => (),
         () = state.idle_for(HEAD_TIMEOUT) => (),
     }
 
@@ -90,7 +97,8 @@ pub(super) async fn serve(listener: &Listener, stream: impl AsyncRead + AsyncWri
     connection.as_mut().graceful_shutdown();
     tokio::select! {
         outcome = connection => outcome,
-        _ = timeout(LAST_CALL_TIMEOUT, state.idle_for(LINGER)) => Ok(()),
+        _ = timeout(LAST_CALL_TIMEOUT, state.idle_for(GOAWAY_TIMEOUT)) => Ok(()),
+        () = state.must_end().then(|()| state.idle_for(LINGER)) => Ok(()),
     }
 }
 
@@ -104,7 +112,7 @@ impl Connection {
 
         let outcome = async {
             // A stranger must not keep a connection.
-            agent.guard.admit(&head, self.listener.transport, access).inspect_err(|_| self.must_close.notify_one())?;
+            agent.guard.admit(&head, self.listener.transport, access).inspect_err(|_| self.close_soon())?;
             let running = self.start_call(access)?;
             router.grpc.respond(&agent, &router.room, http::Request::from_parts(head, body), running).await
         };
@@ -112,7 +120,7 @@ impl Connection {
 
         // Idle connections must not keep waiting callers out.
         if self.listener.slots.available_permits() == 0 {
-            self.must_close.notify_one();
+            self.close_soon();
         }
         let status = outcome.as_ref().map_or_else(|problem| problem.status, |_| StatusCode::OK);
         agent.monitor.count(if access == Access::Public { "probe" } else { "grpc" }, status, started.elapsed());
@@ -126,6 +134,18 @@ impl Connection {
         let place = place.map_err(|_| bodies::busy("Too many calls are running. Repeat this one."))?;
         self.running.send_modify(|count| *count += 1);
         Ok(Running { count: self.running.clone(), _place: place })
+    }
+
+    fn close_soon(&self) {
+        self.must_close.send_replace(true);
+    }
+
+    async fn must_end(&self) {
+        let mut must_close = self.must_close.subscribe();
+        tokio::select! {
+            _ = must_close.wait_for(|must_close| *must_close) => (),
+            () = self.listener.stopped() => (),
+        }
     }
 
     async fn idle_for(&self, duration: Duration) {
