@@ -93,6 +93,13 @@ class Versions(unittest.TestCase):
         self.assertEqual([sign(agent, "release", agent.url)["reason"] for agent in (old, newest)], ["FROZEN"] * 2)
         self.assertEqual(self.rotate(old, "--dry-run")["key"], "release.v4")
 
+    def test_a_name_may_end_like_a_version(self) -> None:
+        for key in ("api.v1", "api.v1.v2", "api.v2"):
+            create(key, "node-1")
+        config = new_agent('[keys."api.v1"]').config
+        frozen = cluster.shared().tally(f"freeze --key api.v1 --agent-config {config}")
+        self.assertCountEqual(frozen["versions"], ["api.v1", "api.v1.v2"])
+
     def test_a_rotation_that_cannot_be_drafted_creates_no_key(self) -> None:
         create("odd", "node-1")
         cluster.shared().tally("key create funds --backing hsm --scheme ecdsa-secp256k1 --purpose transaction")
