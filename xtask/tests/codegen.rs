@@ -15,8 +15,9 @@ fn contract() -> TempDir {
     fs::create_dir(root.path().join("clients")).unwrap();
     fs::write(root.path().join("clients/reasons.json"), "{}").unwrap();
     fs::write(root.path().join("clients/card-ranges.json"), "[]").unwrap();
-    for package in ["formats", "records", "audit"] {
-        let directory = root.path().join(format!("proto/formats/tally/{package}/v1"));
+    for package in ["formats", "records", "audit", "agent"] {
+        let parent = if package == "agent" { "tools/agent/proto" } else { "proto/formats" };
+        let directory = root.path().join(format!("{parent}/tally/{package}/v1"));
         let schema =
             format!("syntax = 'proto3'; package tally.{package}.v1; message M {{ map<string, bytes> m = 1; }}");
         fs::create_dir_all(&directory).unwrap();
