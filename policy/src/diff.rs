@@ -28,7 +28,6 @@ mod prices;
 mod protective_rights;
 mod revocation;
 mod rules;
-pub(crate) mod static_match;
 mod step;
 
 pub use limits::restarts;

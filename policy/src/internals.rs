@@ -6,6 +6,7 @@ pub use crate::bundle::aliases::original;
 pub use crate::bundle::name_use::SetName;
 pub use crate::bundle::rules::comparisons::sides;
 pub use crate::bundle::rules::expression::{operation, path};
+pub use crate::bundle::rules::static_match::{Holds, rule_matches, rule_matches_on};
 pub use crate::bundle::rules::{reads_field, rule_numbers, rule_spans};
 pub use crate::bundle::tables::{ADMIN, APPROVER, CLIENT, GROUP, PASSKEY, ROUTE, Table, VIEW};
 pub use crate::bundle::vocabulary::{FIELDS, Form};
@@ -16,7 +17,6 @@ pub use crate::bundle::{
     read_toml, valid_name,
 };
 pub use crate::decide::decide_ignoring_validity;
-pub use crate::diff::static_match::{Holds, rule_matches, rule_matches_on};
 pub use crate::diff::{Step, changes_under, difference, dropped_payees, join_first, restarts};
 
 use crate::bundle::{Bundle, Contracts, Groups, Lists, Networks, PayeeNames, RiskProviders, Wallets};

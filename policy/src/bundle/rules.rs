@@ -20,6 +20,7 @@ mod scopes;
 mod set_comparisons;
 mod short_circuit;
 mod source;
+pub(crate) mod static_match;
 
 pub(crate) use failures::can_fail;
 pub(crate) use field_uses::FieldUses;

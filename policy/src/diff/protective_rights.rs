@@ -4,10 +4,10 @@
 //! veto it. So a change that may remove either right from a client is time-locked, and its description names the
 //! client.
 
-use super::static_match::{Holds, rule_matches};
 use crate::bundle::Bundle;
 use crate::bundle::actions::{self, RuleAction};
 use crate::bundle::name_use::SetName;
+use crate::bundle::rules::static_match::{Holds, rule_matches};
 use crate::bundle::rules::{Effect, Rule};
 use std::collections::BTreeSet;
 use tally_domain::roster::RosterClient;

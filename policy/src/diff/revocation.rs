@@ -1,9 +1,9 @@
 //! Recognises a client's own revocation. The client may not veto it, or a thief of its keys could keep them for ever
 //! (docs/adr/0017-who-loses-a-right.md).
 
-use super::static_match::{Holds, rule_matches};
 use super::{Change, Direction, RevokedFrom, changes, clients, edition_change, is_restrictive, rules};
 use crate::bundle::rules::Rule;
+use crate::bundle::rules::static_match::{Holds, rule_matches};
 use crate::bundle::{Bundle, CONSOLE, GROUPS, POLICY, ROSTER, actions};
 use crate::versions;
 use tally_domain::roster::RosterClient;
