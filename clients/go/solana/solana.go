@@ -32,6 +32,8 @@ const (
 	// Three counts, and then the number of accounts, which has one byte in a message that fits a packet.
 	headerBytes    = 4
 	packetMaxBytes = 1232
+	// The first byte of version 1, and where its accounts begin: after its counts, its settings' mask and the blockhash.
+	versionOne, versionOneAccountsAt = 0x81, 42
 	// The start of an off-chain message of version 0 that names no application.
 	offChainDomain, applicationBytes = "\xffsolana offchain\x00", 32
 )
@@ -50,7 +52,7 @@ type Account struct {
 
 // Transaction is a transaction to sign, with hints that the nodes verify.
 type Transaction struct {
-	// Bytes is a legacy or version 0 transaction with zeros for missing signatures, or its message alone.
+	// Bytes is a transaction with zeros for missing signatures, or its message alone.
 	Bytes []byte
 	// Signers has the full paths of the child keys that sign. Empty selects the account's path.
 	Signers [][]uint32
@@ -101,28 +103,59 @@ func (a Account) sign(
 	return a.Client.Sign(ctx, params, check, opts...)
 }
 
+// parts is a transaction, split up.
+type parts struct {
+	message, signers, signatures []byte
+}
+
+// split returns false if the transaction is too short for its number of signers.
+func split(transaction []byte) (parts, bool) {
+	if len(transaction) < 2 {
+		return parts{}, false
+	}
+	if transaction[0] == versionOne {
+		count := int(transaction[1])
+		end := len(transaction) - count*ed25519.SignatureSize
+		if end < versionOneAccountsAt+count*ed25519.PublicKeySize {
+			return parts{}, false
+		}
+		return parts{transaction[:end], transaction[versionOneAccountsAt:end], transaction[end:]}, true
+	}
+
+	count := int(transaction[0])
+	start := 1 + count*ed25519.SignatureSize
+	if len(transaction) <= start {
+		return parts{}, false
+	}
+	body := bytes.TrimPrefix(transaction[start:], []byte{versionZero})
+	if len(body) < headerBytes+count*ed25519.PublicKeySize || int(body[0]) != count {
+		return parts{}, false
+	}
+	return parts{transaction[start:], body[headerBytes:], transaction[1:start]}, true
+}
+
 // checkTransaction checks that the result has the caller's message and the caller's own signatures, that every
 // signature is valid, and that the pinned key has signed.
 func checkTransaction(asked, result []byte, pinned ed25519.PublicKey) (isValid, isComplete bool) {
-	if len(result) == 0 || len(result) <= 1+int(result[0])*ed25519.SignatureSize {
+	signed, ok := split(result)
+	if !ok {
 		return false, false
 	}
-	count := int(result[0])
-	message := result[1+count*ed25519.SignatureSize:]
-	if bytes.Equal(asked, message) {
-		asked = slices.Concat(result[:1], make([]byte, count*ed25519.SignatureSize), message)
+	message := signed.message
+	given := parts{message: asked, signatures: make([]byte, len(signed.signatures))}
+	if !bytes.Equal(asked, message) {
+		given, _ = split(asked)
 	}
-	body := bytes.TrimPrefix(message, []byte{versionZero})
-	if len(asked) != len(result) || asked[0] != result[0] || !bytes.HasSuffix(asked, message) ||
-		len(body) < headerBytes+count*ed25519.PublicKeySize || int(body[0]) != count {
+	if !bytes.Equal(given.message, message) || len(given.signatures) != len(signed.signatures) {
 		return false, false
 	}
+
 	missing := make([]byte, ed25519.SignatureSize)
 	isComplete = true
-	for index := range count {
-		signer := body[headerBytes+index*ed25519.PublicKeySize:][:ed25519.PublicKeySize]
-		slot := 1 + index*ed25519.SignatureSize
-		before, after := asked[slot:][:ed25519.SignatureSize], result[slot:][:ed25519.SignatureSize]
+	for index := range len(signed.signatures) / ed25519.SignatureSize {
+		signer := signed.signers[index*ed25519.PublicKeySize:][:ed25519.PublicKeySize]
+		slot := index * ed25519.SignatureSize
+		before, after := given.signatures[slot:][:ed25519.SignatureSize], signed.signatures[slot:][:ed25519.SignatureSize]
 		if bytes.Equal(before, missing) && bytes.Equal(after, missing) {
 			isComplete = false
 		} else if ed25519.Verify(signer, message, after) {

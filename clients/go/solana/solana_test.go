@@ -43,6 +43,30 @@ func TestTransactionsAreChecked(t *testing.T) {
 	}
 }
 
+func TestVersionOneIsChecked(t *testing.T) {
+	own := ed25519.NewKeyFromSeed(bytes.Repeat([]byte{1}, 32))
+	messageWith := func(blockhash byte) []byte {
+		return slices.Concat([]byte{0x81, 1, 0, 0, 0, 0, 0, 0}, bytes.Repeat([]byte{blockhash}, 32), []byte{0, 1}, own[32:])
+	}
+	message, changed := messageWith(1), messageWith(2)
+	sign := func(asked, result []byte) (*tigertally.Signed, error) {
+		client := testnode.Client(t, testnode.Answer(contract.Fields{"signed_payload": result}))
+		account := solana.Account{Client: client, Key: "sol", Chain: solana.Mainnet, Address: base58.Encode(own[32:])}
+		return account.SignTransaction(t.Context(), solana.Transaction{Bytes: asked})
+	}
+	unsigned, complete := slices.Concat(message, make([]byte, 64)), slices.Concat(message, ed25519.Sign(own, message))
+	for _, asked := range [][]byte{message, unsigned} {
+		testnode.Equal(t, "complete", testnode.Must(sign(asked, complete)).FinalTransaction, complete)
+	}
+	for name, result := range map[string][]byte{
+		"no new signature":    unsigned,
+		"another message":     slices.Concat(changed, ed25519.Sign(own, changed)),
+		"a truncated message": complete[:100],
+	} {
+		testnode.Fails[*tigertally.WrongAnswerError](t, name, testnode.Error(sign(message, result)))
+	}
+}
+
 func TestTheClusterSignsOffChainMessages(t *testing.T) {
 	client, fixture := testnode.Cluster(t)
 	key := fixture.Keys["sol"]

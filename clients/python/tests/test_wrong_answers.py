@@ -24,7 +24,7 @@ from eth_account.messages import encode_defunct
 from eth_keys.constants import SECPK1_N
 from solders.hash import Hash
 from solders.keypair import Keypair
-from solders.message import Message
+from solders.message import Message, MessageV1, to_bytes_versioned
 from solders.signature import Signature
 from solders.system_program import transfer
 from solders.transaction import Transaction
@@ -198,6 +198,27 @@ class Checks(Scripted):
                 response(6, absent, ours.sign_message(bytes(message(6)))),
                 response(5, cosigner.sign_message(bytes(message(5))), absent),
                 response(5, signature, signature),
+            )
+
+    def test_solana_version_one(self) -> None:
+        ours = Keypair.from_seed(bytes([1] * 32))
+
+        def message(lamports: int) -> bytes:
+            payment = transfer(
+                {"from_pubkey": ours.pubkey(), "to_pubkey": Keypair.from_seed(bytes(32)).pubkey(), "lamports": lamports}
+            )
+            return to_bytes_versioned(MessageV1.try_compile(ours.pubkey(), [payment], Hash(bytes([7] * 32))))
+
+        def response(lamports: int, signed_lamports: int) -> dict[str, bytes]:
+            return {"signed_payload": message(lamports) + bytes(ours.sign_message(message(signed_lamports)))}
+
+        for asked in (message(5), message(5) + bytes(64)):
+            self.accepts_only(
+                "Sign",
+                lambda c, asked=asked: c.sign_solana_transaction("sol", str(ours.pubkey()), asked, chain="solana:x"),
+                response(5, 5),
+                response(6, 6),
+                response(5, 6),
             )
 
     def test_wrapped_data(self) -> None:

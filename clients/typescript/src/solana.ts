@@ -17,6 +17,10 @@ const SIGNATURE_BYTES = 64;
 const ACCOUNTS_AT = 4;
 const VERSIONED = 0x80;
 
+/** The first byte of version 1, and where its accounts begin: after its counts, its settings' mask and the blockhash. */
+const VERSION_ONE = 0x81;
+const VERSION_ONE_ACCOUNTS_AT = 42;
+
 /** The size of a network packet. A longer off-chain message has another format. */
 const PACKET_BYTES = 1232;
 
@@ -33,7 +37,7 @@ export interface SolanaKey {
 export interface SolanaParams {
   /** The CAIP-2 ID of the key's network. */
   chain: string;
-  /** A legacy or version 0 transaction with zeros for missing signatures, or only its message. */
+  /** A transaction with zeros for missing signatures, or only its message. */
   transaction: Uint8Array;
   /** The full paths of the child keys that sign, if there are several. One of them must have the pinned address. */
   signers?: number[][];
@@ -71,8 +75,18 @@ const isMissing = (signature: Uint8Array) => signature.every((byte) => byte === 
 const chunks = (bytes: Uint8Array, from: number, count: number, size: number) =>
   Array.from({ length: count }, (_, index) => bytes.subarray(from + index * size, from + (index + 1) * size));
 
-/** Splits a transaction. It fits a packet, so each of its counts fits one byte. */
+/** In version 1, the signatures follow the message. */
+function splitVersionOne(transaction: Uint8Array) {
+  const count = transaction[1] ?? 0;
+  const end = Math.max(0, transaction.length - count * SIGNATURE_BYTES);
+  const message = transaction.subarray(0, end);
+  const signers = chunks(message, VERSION_ONE_ACCOUNTS_AT, count, KEY_BYTES);
+  return { signatures: chunks(transaction, end, count, SIGNATURE_BYTES), message, signers };
+}
+
+/** Splits a transaction. Before version 1 it fits a packet, so each of its counts fits one byte. */
 function split(transaction: Uint8Array) {
+  if (transaction[0] === VERSION_ONE) return splitVersionOne(transaction);
   const count = transaction[0] ?? 0;
   const message = transaction.subarray(1 + count * SIGNATURE_BYTES);
   const body = message.subarray((message[0] ?? 0) >= VERSIONED ? 1 : 0);

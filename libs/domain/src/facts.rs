@@ -20,7 +20,7 @@ pub use batch::{BATCH_PAYMENTS_MAX, Batch, BatchContract, BatchKind};
 pub use call::{EvmCall, PERMIT2, STANDARD_SELECTORS, UndecodedCall};
 pub use jwt::JwtFacts;
 pub use payment::{CreditTransfer, PaymentBlock, PaymentFacts, PaymentTerms};
-pub use safe::{SafeCall, SafeTransaction};
+pub use safe::{SafeCall, SafeRefund, SafeTransaction};
 pub use spend::{
     AddressProof, CLOSE_ACCOUNT, CONSOLIDATE, CREATE_ACCOUNT, CREATE_NONCE_ACCOUNT, Delegation, DurableNonce, Expiry,
     Payee, Payout, SPONSOR, SpendFacts, SpendTerms, TRANSFER,

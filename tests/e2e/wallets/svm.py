@@ -11,7 +11,7 @@ from solders.hash import Hash
 from solders.instruction import AccountMeta, Instruction
 from solders.keypair import Keypair
 from solders.litesvm import LiteSVM
-from solders.message import Message, MessageV0
+from solders.message import Message, MessageV0, MessageV1
 from solders.pubkey import Pubkey
 from solders.rent import Rent
 from solders.signature import Signature
@@ -85,7 +85,7 @@ def built(instructions: Sequence[Instruction], payer: Pubkey = hot, blockhash: H
     return Message.new_with_blockhash(instructions, payer, blockhash or chain.latest_blockhash())
 
 
-def sign(message: Message | MessageV0, *more: str, code: int = 0, key: str = "solana") -> Answer:
+def sign(message: Message | MessageV0 | MessageV1, *more: str, code: int = 0, key: str = "solana") -> Answer:
     """Asks for our signatures, with the transaction as wallets hand it over."""
     unsigned = VersionedTransaction.populate(message, [Signature.default()] * message.header.num_required_signatures)
     return tally("sign", key, "--solana-tx", saved(base64.b64encode(bytes(unsigned))), *more, code=code)

@@ -6,7 +6,7 @@ from solders.address_lookup_table_account import AddressLookupTableAccount
 from solders.compute_budget import set_compute_unit_limit, set_compute_unit_price
 from solders.hash import Hash
 from solders.instruction import Instruction
-from solders.message import Message, MessageV0, to_bytes_versioned
+from solders.message import Message, MessageV0, MessageV1, TransactionConfig, to_bytes_versioned
 from solders.pubkey import Pubkey
 from solders.signature import Signature
 from solders.transaction import VersionedTransaction
@@ -38,6 +38,19 @@ def paid_as_shown(message: Message | MessageV0, sent: int) -> None:
     send(sign(message))
     fee = f"{(before - lamports(hot) - sent) / SOL:.9f}".rstrip("0")
     assert f"fee at most {fee} SOL" in str(shown), (fee, shown)
+
+
+def version_one() -> None:
+    """A transaction beyond the size of a packet. LiteSVM omits the priority fee, which SIMD-0385 states in lamports."""
+    config = TransactionConfig(priority_fee=70_000, compute_unit_limit=1_400_000, loaded_accounts_data_size_limit=2**22)
+    instructions = [sol(hot, 3), Instruction(MEMO, b"invoice 8 " * 130, [])]
+    message = MessageV1.try_compile(hot, instructions, chain.latest_blockhash(), config)
+    shown = tally("policy", "simulate", "solana", "--solana-tx", saved(to_bytes_versioned(message)))
+    assert "fee at most 0.000075 SOL" in str(shown), shown
+
+    before = lamports(VENDOR)
+    send(sign(message))
+    assert lamports(VENDOR) == before + 3
 
 
 def payments() -> None:
@@ -125,5 +138,6 @@ def refusals_and_proofs() -> None:
 
 fund(hot, deposit)
 payments()
+version_one()
 waiting()
 refusals_and_proofs()

@@ -19,7 +19,7 @@ fn deposit_path() -> DerivationPath {
     DerivationPath::parse("m/0/7").unwrap()
 }
 
-/// Reads a transaction of Solana, or its message, under editions 2 and 3. One of odd length names a receiving path.
+/// Reads a transaction of Solana, or its message, under editions 2 and 3, or 5 for version 1. One of odd length names a receiving path.
 pub fn transaction(bytes: &[u8]) -> Verdict {
     let content = SolanaTransaction { transaction: bytes.into(), ..SolanaTransaction::default() }.to_bytes();
     let wallet = wallet();
@@ -27,12 +27,14 @@ pub fn transaction(bytes: &[u8]) -> Verdict {
     let read =
         |edition, paths: &[_]| wallet.decode_with_receivers(edition, format, Network::Solana.chain(), &content, paths);
     let receiving_paths: Vec<_> = (bytes.len() % 2 == 1).then(deposit_path).into_iter().collect();
-    let decoded = match read(Edition::Three, &receiving_paths) {
+    let is_version_one = bytes.first() == Some(&0x81);
+    let decoded = match read(if is_version_one { Edition::Five } else { Edition::Three }, &receiving_paths) {
         Ok(decoded) => decoded,
         refused => return Verdict::refused(&refused),
     };
     let message = decoded.jobs.first().to_sign.message();
-    assert!(bytes.ends_with(message) && assemble(format, &content, &[]).unwrap().payload.ends_with(message));
+    let has_message = |whole: &[u8]| if is_version_one { whole.starts_with(message) } else { whole.ends_with(message) };
+    assert!(has_message(bytes) && has_message(&assemble(format, &content, &[]).unwrap().payload));
     assert_eq!(decode(PayloadKind::Message, Scheme::Ed25519, "", message), Err(ChainError::SolanaTransaction));
     let facts = match decoded.facts {
         Facts::Spend(facts) => facts,
@@ -117,5 +119,9 @@ pub fn transactions() -> Vec<Vec<u8>> {
             [&[1, 0, 5, 15][..], accounts.as_flattened(), &[9; 32], &[count], &instructions.concat()].concat();
         [[&[1][..], &[0; 64], &message].concat(), [&[0x80][..], &message, &[0]].concat(), message]
     };
-    [of_edition_two, of_edition_three, staking].into_iter().flat_map(in_each_form).collect()
+    // A priority fee and a compute unit limit, and one transfer.
+    let config = [&[7, 0, 0, 0][..], &[9; 32], &[1, 15], accounts.as_flattened(), &[1; 8], &[2; 4]].concat();
+    let version_one = [&[0x81, 1, 0, 5][..], &config, &[5, 2, 12, 0, 0, 1, 2, 0, 0, 0], &[7; 8]].concat();
+    let of_version_one = [[&version_one[..], &[0; 64]].concat(), version_one];
+    [of_edition_two, of_edition_three, staking].into_iter().flat_map(in_each_form).chain(of_version_one).collect()
 }

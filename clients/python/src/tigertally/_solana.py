@@ -12,12 +12,15 @@ from .results import Signed
 
 _SIGNATURE_BYTES = 64
 _KEY_BYTES = 32
+# The first byte of a transaction of version 1, whose signatures follow its message.
+_VERSION_ONE = b"\x81"
 # An off-chain message of version 0 starts with the signing domain, the version and an empty application domain.
 _OFF_CHAIN_PREFIX = b"\xffsolana offchain" + bytes(1 + 32)
 # The longest off-chain message that has one of the two formats for hardware wallets.
 _PACKET_BYTES = 1232
 # The preamble's format, number of signers, signer and length of the text.
 _PREAMBLE_BYTES = len(_OFF_CHAIN_PREFIX) + 1 + 1 + _KEY_BYTES + 2
+_UNREADABLE = "`transaction` must be the bytes of a Solana transaction, or of its message"
 
 
 def address_of(public_key: bytes) -> str:
@@ -68,6 +71,8 @@ def _key(address: str) -> Pubkey:
 
 def _read(encoded: bytes) -> VersionedTransaction:
     """Reads a whole transaction, or else its message alone, as nodes do."""
+    if isinstance(encoded, bytes) and encoded.startswith(_VERSION_ONE):
+        return _read_version_one(encoded)
     count = encoded[0] if isinstance(encoded, bytes) and encoded else 0
     for start in (1 + count * _SIGNATURE_BYTES, 0):
         try:
@@ -78,4 +83,16 @@ def _read(encoded: bytes) -> VersionedTransaction:
         if to_bytes_versioned(message) == encoded[start:] and (not start or needed == count):
             whole = encoded if start else bytes([needed]) + bytes(needed * _SIGNATURE_BYTES) + encoded
             return VersionedTransaction.from_bytes(whole)
-    raise UsageError("`transaction` must be the bytes of a legacy or version 0 transaction, or of its message")
+    raise UsageError(_UNREADABLE)
+
+
+def _read_version_one(encoded: bytes) -> VersionedTransaction:
+    unsigned = bytes(int.from_bytes(encoded[1:2], "little") * _SIGNATURE_BYTES)
+    for whole in (encoded, encoded + unsigned):
+        try:
+            transaction = VersionedTransaction.from_bytes(whole)
+        except Exception:  # noqa: BLE001, S112 - solders' errors have no common base class
+            continue
+        if bytes(transaction) == whole:
+            return transaction
+    raise UsageError(_UNREADABLE)

@@ -1,6 +1,7 @@
 //! Why a transaction or message of Solana is not signed.
 
 use super::message::TRANSACTION_MAX_BYTES;
+use super::message::version_one::{ACCOUNTS_MAX, INSTRUCTIONS_MAX, MAX_BYTES, SIGNERS_MAX};
 use crate::ChainError;
 use tally_domain::intent::BadIntent;
 use tally_domain::{Coded, DerivationPath, Reason};
@@ -14,13 +15,19 @@ pub enum BadSolana {
     Content(BadIntent),
     /// Solana validators could not parse the transaction.
     #[error(
-        "the content is not a legacy or version 0 transaction or message of at most {TRANSACTION_MAX_BYTES} bytes with \
-         its signatures; it may be truncated or have trailing bytes"
+        "the content is not a transaction or message of at most {TRANSACTION_MAX_BYTES} bytes with its signatures, or \
+         {MAX_BYTES} in version 1; it may be truncated or have trailing bytes"
     )]
     Unreadable,
-    /// Version 1.
-    #[error("messages of version 1 (SIMD-0385) are not signed; build a legacy one, or one of version 0")]
+    /// Version 1, under an edition before 5.
+    #[error("messages of version 1 (SIMD-0385) need bundle edition 5; build a legacy one, or one of version 0")]
     VersionOne,
+    /// A message of version 1 that validators would refuse, or whose cost is not known.
+    #[error(
+        "the message of version 1 has an unknown or invalid setting, an invalid account index, or more than \
+         {SIGNERS_MAX} signers, {ACCOUNTS_MAX} accounts or {INSTRUCTIONS_MAX} instructions"
+    )]
+    InvalidVersionOne,
     /// One account twice, which validators refuse.
     #[error("the message lists the account {account} twice")]
     DuplicateAccount {
@@ -68,7 +75,10 @@ impl BadSolana {
     pub(crate) fn reason(&self) -> Reason {
         match self {
             Self::Content(_) | Self::Address { .. } | Self::NotText => Reason::Malformed,
-            Self::Unreadable | Self::DuplicateAccount { .. } | Self::InvalidSignature { .. } => Reason::TxUnparseable,
+            Self::Unreadable
+            | Self::InvalidVersionOne
+            | Self::DuplicateAccount { .. }
+            | Self::InvalidSignature { .. } => Reason::TxUnparseable,
             Self::VersionOne => Reason::TxType,
             Self::NotASigner { .. } => Reason::TxNotOurs,
             Self::PayeeMismatch { .. } => Reason::TxUnsafe,

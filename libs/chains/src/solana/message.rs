@@ -1,14 +1,13 @@
 //! Parses the wire format of a Solana message, the signed part of a transaction. It follows the structural checks that
-//! validators make before they interpret any instruction (`solana-message`: `deserialize` and `sanitize`; SIMD-0385 for
-//! version 1).
+//! validators make before they interpret any instruction (`solana-message`: `deserialize` and `sanitize`).
+
+pub(super) mod version_one;
 
 /// This bit is set in the first byte of a versioned message. In a legacy message, that byte is the number of signers.
 const VERSIONED: u8 = 0x80;
 
-/// Maximum transaction size including signatures: one packet (`PACKET_DATA_SIZE`), or the SIMD-0385 limit for version
-/// 1.
+/// Maximum size of a legacy or version 0 transaction, including signatures: one packet (`PACKET_DATA_SIZE`).
 pub(super) const TRANSACTION_MAX_BYTES: usize = 1232;
-const V1_MAX_BYTES: usize = 4096;
 
 pub(super) const SIGNATURE_BYTES: usize = 64;
 const KEY_BYTES: usize = 32;
@@ -16,7 +15,7 @@ const KEY_BYTES: usize = 32;
 /// An account's address: a public key, or a hash.
 pub(super) type Key = [u8; KEY_BYTES];
 
-/// A legacy message, or one of version 0.
+/// A message of any version.
 pub(super) struct Message<'a> {
     /// The whole message, which is the signing input.
     pub(super) bytes: &'a [u8],
@@ -26,6 +25,8 @@ pub(super) struct Message<'a> {
     pub(super) instructions: Vec<Instruction<'a>>,
     /// Whether further accounts are looked up in tables on the chain.
     pub(super) has_tables: bool,
+    /// The settings of version 1. Earlier versions have instructions of the Compute Budget program instead.
+    pub(super) config: Option<version_one::Config>,
 }
 
 /// The address of the System program.
@@ -41,16 +42,11 @@ pub(super) struct Instruction<'a> {
 
 /// Whether validators would take these bytes for the message of a transaction.
 pub(super) fn is_transaction(content: &[u8]) -> bool {
-    Message::read(content).is_some() || is_v1(content)
-}
-
-/// Whether validators would accept these bytes as a version 1 message.
-pub(super) fn is_v1(content: &[u8]) -> bool {
-    content.strip_prefix(&[VERSIONED + 1]).and_then(|rest| v1(Cursor(rest))).is_some()
+    Message::read(content).is_some() || version_one::is_message(content)
 }
 
 impl<'a> Message<'a> {
-    /// Reads all of the bytes: signers, accounts, blockhash and instructions; with a version also the tables.
+    /// Reads a whole legacy message, or one of version 0, which also has tables.
     pub(super) fn read(bytes: &'a [u8]) -> Option<Self> {
         let (mut rest, is_versioned) = match bytes.split_first()? {
             (&VERSIONED, rest) => (Cursor(rest), true),
@@ -82,7 +78,7 @@ impl<'a> Message<'a> {
         let mut account_indices = instructions.iter().flat_map(|instruction| instruction.accounts);
         (account_indices.all(|index| usize::from(*index) < count + looked_up) && rest.0.is_empty()).then_some(())?;
         let signers = accounts.get(..header.signers.into())?;
-        Some(Self { bytes, signers, accounts, instructions, has_tables: tables > 0 })
+        Some(Self { bytes, signers, accounts, instructions, has_tables: tables > 0, config: None })
     }
 
     /// The accounts of an instruction, in order. One from a lookup table is `None`, because only the chain knows it.
@@ -95,26 +91,6 @@ impl<'a> Message<'a> {
     pub(super) fn has_durable_nonce(&self) -> bool {
         self.instructions.first().is_some_and(|first| *first.program == SYSTEM && first.data.starts_with(&[4, 0, 0, 0]))
     }
-}
-
-/// Recognises a version 1 message (SIMD-0385). Account indices are not checked, because bytes of this shape have no
-/// other use, valid or not.
-fn v1(mut rest: Cursor<'_>) -> Option<()> {
-    let message_bytes = 1 + rest.0.len();
-    let header = rest.header()?;
-    let settings = u32::from_le_bytes(*rest.take(4)?.first_chunk()?);
-    rest.take(KEY_BYTES)?;
-    let instructions = rest.byte()?;
-    let accounts = usize::from(rest.byte()?);
-    header.validate(accounts)?;
-    rest.take(accounts * KEY_BYTES + usize::try_from(settings.count_ones()).ok()? * 4)?;
-    let mut payloads = 0;
-    for _ in 0..instructions {
-        let [_program, account_count, low, high] = *rest.take(4)?.first_chunk()?;
-        payloads += usize::from(account_count) + usize::from(u16::from_le_bytes([low, high]));
-    }
-    let total_bytes = message_bytes + usize::from(header.signers) * SIGNATURE_BYTES;
-    (rest.0.len() == payloads && total_bytes <= V1_MAX_BYTES).then_some(())
 }
 
 /// How many accounts sign, and how many are only read.

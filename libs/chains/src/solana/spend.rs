@@ -4,7 +4,7 @@
 use super::address::parse_address;
 use super::call::{self, Call};
 use super::fault::{BadSolana, Undecoded};
-use super::message::{Key, Message};
+use super::message::{Key, Message, version_one};
 use super::owners::{OwnAddresses, TokenAccounts};
 use super::payments::Payments;
 use super::transaction::Transaction;
@@ -17,6 +17,9 @@ use tally_domain::{Edition, EditionRule};
 
 pub(crate) fn decode(context: Context<'_>, content: &[u8]) -> Result<Decoded, ChainError> {
     let content = SolanaTransaction::from_bytes(content).map_err(BadSolana::Content)?;
+    if context.edition.lacks(EditionRule::SolanaVersionOne) && version_one::split(&content.transaction).is_some() {
+        return Err(BadSolana::VersionOne.into());
+    }
     let message = Transaction::read(&content.transaction)?.message;
     let own = OwnAddresses::derive(context, &content.signers, &message)?;
     let parse = |all: &[String]| all.iter().map(|text| parse_address(text)).collect::<Result<Vec<_>, _>>();

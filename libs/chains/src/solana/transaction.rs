@@ -4,7 +4,7 @@
 use super::address::address;
 use super::call::{self, Call};
 use super::fault::BadSolana;
-use super::message::{Key, Message, SIGNATURE_BYTES, is_v1};
+use super::message::{Key, Message, SIGNATURE_BYTES, version_one};
 use crate::{Assembled, ChainError, ProducedSignature};
 use std::collections::BTreeSet;
 use tally_domain::EditionRule;
@@ -28,16 +28,17 @@ impl<'a> Transaction<'a> {
             let (count, rest) = bytes.split_first()?;
             let (signatures, message) = rest.split_at_checked(usize::from(*count) * SIGNATURE_BYTES)?;
             let message = Message::read(message).filter(|message| message.signers.len() == usize::from(*count))?;
-            Some(Self { message, signatures: signatures.as_chunks().0.to_vec() })
+            Some((message, signatures))
         };
-        let message_only =
-            || Message::read(bytes).map(|message| Self { signatures: vec![UNSIGNED; message.signers.len()], message });
-        // In version 1 the signatures follow the message, and its second byte counts them.
-        let v1_signatures = bytes.get(1).map_or(0, |count| usize::from(*count) * SIGNATURE_BYTES);
-        let looks_like_v1 =
-            || is_v1(bytes) || bytes.get(..bytes.len().saturating_sub(v1_signatures)).is_some_and(is_v1);
-        let unreadable = || if looks_like_v1() { BadSolana::VersionOne } else { BadSolana::Unreadable };
-        let transaction = with_signatures().or_else(message_only).ok_or_else(unreadable)?;
+        let message_only = || Some((Message::read(bytes)?, [].as_slice()));
+        let (message, signatures) = match version_one::split(bytes) {
+            Some((message, signatures)) => (message.check().ok_or(BadSolana::InvalidVersionOne)?, signatures),
+            None => with_signatures().or_else(message_only).ok_or(BadSolana::Unreadable)?,
+        };
+
+        let mut signatures = signatures.as_chunks().0.to_vec();
+        signatures.resize(message.signers.len(), UNSIGNED);
+        let transaction = Self { message, signatures };
         transaction.check()?;
         Ok(transaction)
     }
@@ -100,7 +101,10 @@ pub(crate) fn assemble(content: &[u8], produced: &[ProducedSignature<'_>]) -> Re
         *slot = one.signature.try_into().map_err(|_| ChainError::Signature)?;
     }
     let count = u8::try_from(signatures.len()).map_err(|_| BadSolana::Unreadable)?;
-    let payload = [&[count], signatures.as_flattened(), message.bytes].concat();
+    let payload = match message.config {
+        Some(_) => [message.bytes, signatures.as_flattened()].concat(),
+        None => [&[count], signatures.as_flattened(), message.bytes].concat(),
+    };
     Ok(match signatures.first().filter(|_| !signatures.contains(&UNSIGNED)) {
         Some(first) => Assembled { transaction: payload.clone(), transaction_id: address(first), payload },
         None => Assembled { payload, ..Assembled::default() },

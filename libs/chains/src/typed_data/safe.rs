@@ -3,9 +3,9 @@
 
 use super::values::Values;
 use crate::evm::batch::{Call, multi_send_calls, set_payer};
-use crate::evm::{contract_call_facts, delegated_call, lower_hex};
+use crate::evm::{amount, contract_call_facts, delegated_call, lower_hex};
 use alloy_primitives::{Address, address};
-use tally_domain::facts::{BATCH_PAYMENTS_MAX, Facts, SafeCall, SafeTransaction};
+use tally_domain::facts::{AssetRef, BATCH_PAYMENTS_MAX, Facts, SafeCall, SafeRefund, SafeTransaction};
 use tally_domain::{Edition, EditionRule};
 
 /// Its hash is `SAFE_TX_TYPEHASH` in Safe's contracts from version 1.0 on.
@@ -52,9 +52,21 @@ pub(super) fn transaction(
         is_clear.then(|| calls.iter().map(|call| describe(edition, chain, safe, *call)).collect())
     };
     let is_multi_send = call.delegated && is_official_multi_send(edition, call.to);
-    Some(match is_multi_send.then(|| multi_send_calls(call.input, describe_all)).flatten() {
-        Some(calls) => SafeTransaction { multisend_address: lower_hex(call.to), calls },
-        None => SafeTransaction { multisend_address: String::new(), calls: vec![describe(edition, chain, safe, call)] },
+    let (multisend_address, calls) = match is_multi_send.then(|| multi_send_calls(call.input, describe_all)).flatten() {
+        Some(calls) => (lower_hex(call.to), calls),
+        None => (String::new(), vec![describe(edition, chain, safe, call)]),
+    };
+    Some(SafeTransaction { multisend_address, calls, refund: refund(values) })
+}
+
+/// Follows `handlePayment` in Safe's contracts, where the zero address selects the default.
+fn refund(values: Values<'_>) -> Option<SafeRefund> {
+    let price = values.uint("gasPrice").filter(|price| !price.is_zero())?;
+    let named = |field| values.address(field).filter(|address| !address.is_zero()).map(lower_hex);
+    Some(SafeRefund {
+        asset: named("gasToken").map_or(AssetRef::Native, AssetRef::Contract),
+        least: amount(values.uint("baseGas")?.saturating_mul(price)),
+        receiver: named("refundReceiver"),
     })
 }
 

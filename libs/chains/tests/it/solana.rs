@@ -6,6 +6,7 @@ mod editions;
 mod opaque;
 mod payments;
 mod sponsoring;
+mod version_one;
 
 use tally_chains::solana::{BadSolana, address, expires, parse_address, token_account};
 use tally_chains::{ChainError, Decoded, ProducedSignature, Wallet, assemble};

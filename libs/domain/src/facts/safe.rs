@@ -1,6 +1,6 @@
 //! Transactions of Safe, a wallet contract with several owners, each of whom signs them as typed data.
 
-use super::Facts;
+use super::{Amount, AssetRef, Facts};
 
 /// The calls that a Safe executes once enough of its owners have signed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -9,6 +9,19 @@ pub struct SafeTransaction {
     pub multisend_address: String,
     /// The calls in their order; never empty.
     pub calls: Vec<SafeCall>,
+    /// What the Safe also pays for gas, if `gasPrice` is not zero.
+    pub refund: Option<SafeRefund>,
+}
+
+/// A Safe's payment for the gas of its own transaction: `baseGas` plus the gas used, times `gasPrice`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SafeRefund {
+    /// The token. For the native coin, the Safe pays no higher price than the submitting transaction does.
+    pub asset: AssetRef,
+    /// `baseGas` times `gasPrice`. The gas used comes on top, and only the chain knows it.
+    pub least: Amount,
+    /// `0x` and 40 lower-case hex digits. `None` is whoever submits the transaction.
+    pub receiver: Option<String>,
 }
 
 /// One call that a Safe makes.

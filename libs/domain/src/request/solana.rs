@@ -7,7 +7,8 @@ use crate::request::intent::{BadIntent, decode_canonical};
 use prost::Message as _;
 use tally_formats::{SolanaSignerBody, SolanaTransactionBody};
 
-/// Maximum number of hints of each kind. A 1,232-byte transaction names fewer accounts of any one kind.
+/// Maximum number of hints of each kind. A 1,232-byte transaction names fewer accounts of any one kind. One of version 1
+/// can pay more token accounts, but releases must agree on what they read.
 pub const HINTS_MAX: usize = 32;
 
 /// A transaction with its hints.

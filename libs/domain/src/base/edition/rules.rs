@@ -252,13 +252,21 @@ rules! {
         AdminsCanSign,
         /// A client that may delete card tokens can delete all expired ones without naming them.
         ExpiredTokenPurges,
+        /// The text that approvers sign names a Safe's gas refund, and the fee of any user operation.
+        GasPaymentsInText,
+        /// The default price of Solana's rent is the highest that the network has had.
+        HighestDefaultRent,
         /// A bundle's version can be far above its predecessor's.
         LargeVersionSteps,
         /// A route's parameters have more types, which cannot carry a card number.
         MoreParameterTypes,
+        /// Payees have names only in the lists that the key's rules and limits use.
+        NamesFromKeysLists,
         /// A route can declare that its processor ignores idempotency keys, and then refuses `repeats`.
         RoutesWithoutIdempotency,
         /// A node's HSM can have the level `shares`, which the node logs at each start.
         SharesLevel,
+        /// Keys sign Solana transactions of version 1.
+        SolanaVersionOne,
     }
 }
