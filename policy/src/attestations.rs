@@ -102,6 +102,12 @@ impl<'a> VerifiedAttestations<'a> {
         })
     }
 
+    /// A provider's settings and its attestation, if that is valid.
+    pub(crate) fn valid(&self, name: &RiskProviderName) -> Option<(&RiskProvider, &Attestation)> {
+        let (provider, attestation) = self.0.get(name)?;
+        Some((provider, attestation.as_ref().ok()?))
+    }
+
     /// Whether the named record belongs to a risk provider that has no valid attestation.
     pub(crate) fn is_missing(&self, record: &str) -> bool {
         self.0.iter().any(|(name, (_, attestation))| name.as_str() == record && attestation.is_err())

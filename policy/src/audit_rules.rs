@@ -80,6 +80,7 @@ pub struct AuditRules(Bundle);
 impl From<AuditBundle> for AuditRules {
     fn from(AuditBundle(mut bundle): AuditBundle) -> Self {
         bundle.payee_names.clear();
+        bundle.naming_lists.clear();
         bundle.accounts = Default::default();
         if !needs_lists(&bundle) {
             bundle.lists.clear();

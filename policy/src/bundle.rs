@@ -21,6 +21,7 @@ mod limits;
 mod lists;
 mod lockout;
 pub(crate) mod name_use;
+mod naming;
 mod networks;
 mod parse;
 mod prices;
@@ -53,7 +54,7 @@ pub use limits::{Cap, Limit, exact_units, numbers as limit_numbers};
 pub(crate) use limits::{GroupBy, Scope};
 pub use lists::{ACCOUNT_FORM, ListEntry, line_entry};
 pub(crate) use lists::{Lists, PayeeNames, iban};
-pub(crate) use networks::{KeyNetwork, Networks, RENT_PER_BYTE_DEFAULT};
+pub(crate) use networks::{KeyNetwork, Networks};
 pub use parse::{NAME_FORM, Source, text as file_text, toml as read_toml, valid_name};
 pub(crate) use parse::{confusable_character, confusable_in_line, is_invisible};
 pub use prices::Prices;
@@ -140,6 +141,8 @@ pub struct Bundle {
     pub(crate) lists: Lists,
     /// The names that the lists give their payees.
     pub(crate) payee_names: lists::PayeeNames,
+    /// From edition 5, the keys for which each of those names counts.
+    pub(crate) naming_lists: Vec<naming::NamingList>,
     /// The contents of `assets.toml`.
     pub assets: Assets,
     prices: Option<Prices>,
@@ -302,11 +305,6 @@ impl Bundle {
             && allowance.spender == ZERO_ADDRESS
             && matches!(allowance.asset, AssetRef::Contract(_))
             && self.assets.find(chain, &allowance.asset).is_some_and(|asset| asset.is_nft)
-    }
-
-    /// Returns the name that the bundle's lists give the payee with this address or account.
-    pub(crate) fn payee_name(&self, payee: &str) -> Option<&str> {
-        ListEntry::parse(payee).and_then(|payee| self.payee_names.get(&payee)).map(String::as_str)
     }
 
     /// Every rule's id and effect, in the order of the file.

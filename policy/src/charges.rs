@@ -109,13 +109,7 @@ pub(crate) fn charges_or_bucket(
             if amount == 0 {
                 continue;
             }
-            let charge = buckets.entry(bucket(limit, request, activity)).or_insert_with_key(|bucket| Charge {
-                limit: limit.id.clone(),
-                bucket: *bucket,
-                max: limit.cap.units(),
-                window_ms: limit.window_ms,
-                amount: 0,
-            });
+            let charge = buckets.entry(bucket(limit, request, activity)).or_insert_with_key(|id| no_charge(limit, *id));
             let sum = charge.amount.checked_add(amount).filter(|sum| *sum <= charge.max);
             charge.amount = sum.ok_or_else(|| (OverLimit::Amount { limit: limit.id.clone() }, Some(charge.bucket)))?;
             if buckets.len() > max {
@@ -125,6 +119,29 @@ pub(crate) fn charges_or_bucket(
         }
     }
     Ok(buckets.into_values().collect())
+}
+
+/// The charges that a request avoids by asking for approval. Unlike those of [`charges`], they can exceed a budget.
+pub fn avoided_charges(bundle: &Bundle, request: &DecisionRequest<'_>) -> Vec<Charge> {
+    if !request.asks_for_approval() {
+        return Vec::new();
+    }
+    let request = &DecisionRequest { ask_approval: false, ..*request };
+    let activities = activities(bundle, request);
+
+    let mut buckets: BTreeMap<BucketId, Charge> = BTreeMap::new();
+    for limit in bundle.limits.iter().filter(|limit| limit.scope.unless_approval_asked) {
+        for activity in activities.iter().filter(|activity| matches(bundle, request, limit, activity)) {
+            let Ok(amount) = charge_amount(bundle, limit, activity) else { continue };
+            let charge = buckets.entry(bucket(limit, request, activity)).or_insert_with_key(|id| no_charge(limit, *id));
+            charge.amount = charge.amount.saturating_add(amount);
+        }
+    }
+    buckets.into_values().collect()
+}
+
+fn no_charge(limit: &Limit, bucket: BucketId) -> Charge {
+    Charge { limit: limit.id.clone(), bucket, max: limit.cap.units(), window_ms: limit.window_ms, amount: 0 }
 }
 
 /// Says which payments count against a bucket of a limit per payee, as `to ADDRESS`, so that a client can take them out

@@ -44,6 +44,7 @@ mod payouts;
 mod refusal;
 pub mod renewal;
 mod request;
+mod risk_verdicts;
 mod summary;
 mod transfers;
 mod unsatisfiable;
@@ -64,8 +65,8 @@ pub use bundle::{
 };
 pub use bundle::{Ceremony, CeremonyState, ClosedCeremony, DeclaredPaths, EARLIER_MAX, Prices};
 pub use bundle::{Console, EnrolledPasskey, Recipient, Screen, UserAccess, View};
-pub use charges::outflows::{Outgoing, outflows};
-pub use charges::{OverLimit, buckets, charges, payments_in_bucket, single_use_id};
+pub use charges::outflows::{Outgoing, Worth, outflows, worth};
+pub use charges::{OverLimit, avoided_charges, buckets, charges, payments_in_bucket, single_use_id};
 pub use decide::{Decision, DecisionKind, Denial, NEAR_MISSES_MAX, NearMiss, decide, decide_approved};
 pub use diff::{
     AddressChange, Change, Direction, RevokedRight, changes, is_own_revocation, is_restrictive, node_change,
@@ -77,6 +78,7 @@ pub use limit_summary::LimitSummary;
 pub use payouts::{Payout, SideEffects, payouts, side_effects};
 pub use refusal::refusal;
 pub use request::{DecisionRequest, DomainDetail, PolicyAction};
+pub use risk_verdicts::RiskVerdict;
 pub use summary::{
     ApprovalText, ClientText, MESSAGE_DISPLAY_MAX_BYTES, NewestReading, approval_text, approval_text_with, summary,
     summary_digest, unsigned_facts,

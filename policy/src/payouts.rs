@@ -3,7 +3,7 @@
 
 use crate::bundle::{BatchReading, Bundle};
 use crate::summary::sanitize;
-use crate::transfers::{Flow, Transfers};
+use crate::transfers::{Flow, Transfer, Transfers};
 use tally_domain::facts::{
     Allowance, AllowanceCap, Amount, AssetRef, Authorization, Facts, PaymentFacts, SpendTerms, TransactionFacts,
     TypedDataFacts,
@@ -27,6 +27,8 @@ pub struct Payout {
     pub to: String,
     /// The payee's name, if one of the bundle's lists gives one.
     pub payee: Option<String>,
+    /// Whether it goes to one of the key's own deposit addresses, so that it has not left the key yet.
+    pub is_funding: bool,
 }
 
 /// What a request does apart from its payments.
@@ -36,6 +38,9 @@ pub struct SideEffects {
     pub consolidations: Vec<Payout>,
     /// The allowances that it grants, each to its spender. An unlimited one has [`Amount::MAX`] units.
     pub allowances: Vec<Payout>,
+    /// What approvers are shown of content that rules cannot count: the payments, allowances and refund of a Safe that
+    /// the bundle does not list, and the coins that are sent with an opaque call.
+    pub uncounted: Vec<Payout>,
     /// The maximum fee, if the key pays one. It has no payee.
     pub fee: Option<Payout>,
     /// The nonce or coin that the transaction uses up. A chain executes at most one of a key's transactions with the
@@ -47,11 +52,15 @@ pub struct SideEffects {
 /// address is a payment, because its customer may be credited with it.
 pub fn payouts(bundle: &Bundle, key: &KeyName, facts: &Facts) -> Vec<Payout> {
     if let Facts::Payment(file) = facts {
-        return bank_payouts(bundle, file);
+        return bank_payouts(bundle, key, file);
     }
     let list = transfers(bundle, key, facts).map(|transfers| transfers.list).unwrap_or_default();
     let outgoing = list.iter().filter(|one| matches!(one.flow, Flow::Payout | Flow::Funding));
-    outgoing.map(|one| on_chain(bundle, facts, one.asset, one.amount, one.to)).collect()
+    let payout = |one: &Transfer<'_>| Payout {
+        is_funding: one.flow == Flow::Funding,
+        ..on_chain(bundle, key, facts, one.asset, one.amount, one.to)
+    };
+    outgoing.map(payout).collect()
 }
 
 /// Returns what [`payouts`] leaves out. `path` is the derivation path of the signing account.
@@ -70,16 +79,42 @@ pub fn side_effects(bundle: &Bundle, key: &KeyName, path: &DerivationPath, facts
         (None, Facts::TypedData(typed)) => typed.allowances.iter().collect(),
         (None, _) => Vec::new(),
     };
-    let granted = |allowance: &Allowance| {
-        let cap = if let AllowanceCap::UpTo(cap) = allowance.cap { cap } else { Amount::MAX };
-        on_chain(bundle, facts, &allowance.asset, cap, &allowance.spender)
-    };
     SideEffects {
-        consolidations: internal.map(|one| on_chain(bundle, facts, one.asset, one.amount, one.to)).collect(),
-        allowances: allowances.into_iter().map(granted).collect(),
-        fee: (fee != Amount::default()).then(|| on_chain(bundle, facts, &AssetRef::Native, fee, "")),
+        consolidations: internal.map(|one| on_chain(bundle, key, facts, one.asset, one.amount, one.to)).collect(),
+        allowances: allowances.into_iter().map(|one| granted(bundle, key, facts, one)).collect(),
+        uncounted: if calls(bundle, facts).is_some() { Vec::new() } else { uncounted(bundle, key, facts) },
+        fee: (fee != Amount::default()).then(|| on_chain(bundle, key, facts, &AssetRef::Native, fee, "")),
         exclusion: exclusion(bundle, path, facts),
     }
+}
+
+fn granted(bundle: &Bundle, key: &KeyName, facts: &Facts, allowance: &Allowance) -> Payout {
+    let cap = if let AllowanceCap::UpTo(cap) = allowance.cap { cap } else { Amount::MAX };
+    on_chain(bundle, key, facts, &allowance.asset, cap, &allowance.spender)
+}
+
+fn uncounted(bundle: &Bundle, key: &KeyName, facts: &Facts) -> Vec<Payout> {
+    let paid = |asset: &AssetRef, amount: Amount, to: &str| on_chain(bundle, key, facts, asset, amount, to);
+    let of_call = |call: &Facts| match call {
+        Facts::Transaction(tx) => {
+            let payments = tx.movements.iter().map(|one| paid(&one.asset, one.amount, &one.to));
+            payments.chain(tx.allowances.iter().map(|one| granted(bundle, key, facts, one))).collect()
+        }
+        Facts::Opaque(opaque) if opaque.evm.is_some() && !opaque.to.is_empty() => {
+            let value = opaque.value.filter(|value| *value != Amount::default());
+            Vec::from_iter(value.map(|value| paid(&AssetRef::Native, value, &opaque.to)))
+        }
+        _ => Vec::new(),
+    };
+
+    let Facts::TypedData(typed) = facts else { return of_call(facts) };
+    let Some(safe) = typed.safe.as_deref() else { return Vec::new() };
+    // A refund is never zero, even if its known part is.
+    let refund = safe
+        .refund
+        .iter()
+        .filter_map(|refund| Some(paid(&refund.asset, refund.least.max(Amount::from(1)), refund.receiver.as_ref()?)));
+    safe.calls.iter().flat_map(|call| of_call(&call.effect)).chain(refund).collect()
 }
 
 fn exclusion(bundle: &Bundle, path: &DerivationPath, facts: &Facts) -> Option<String> {
@@ -128,7 +163,7 @@ fn transfers<'a>(bundle: &'a Bundle, key: &KeyName, facts: &'a Facts) -> Option<
     }
 }
 
-fn on_chain(bundle: &Bundle, facts: &Facts, asset: &AssetRef, amount: Amount, to: &str) -> Payout {
+fn on_chain(bundle: &Bundle, key: &KeyName, facts: &Facts, asset: &AssetRef, amount: Amount, to: &str) -> Payout {
     let resolved = bundle.assets.resolve(facts.chain(), asset, amount);
     Payout {
         asset: resolved.as_ref().map(|resolved| resolved.asset.symbol.clone()),
@@ -137,11 +172,12 @@ fn on_chain(bundle: &Bundle, facts: &Facts, asset: &AssetRef, amount: Amount, to
         item: resolved.as_ref().map(|resolved| resolved.item.clone()).filter(|item| !item.is_empty()),
         units: resolved.map_or(amount, |resolved| resolved.amount),
         to: to.into(),
-        payee: bundle.payee_name(to).map(sanitize),
+        payee: bundle.payee_name(key, to).map(sanitize),
+        is_funding: false,
     }
 }
 
-fn bank_payouts(bundle: &Bundle, file: &PaymentFacts) -> Vec<Payout> {
+fn bank_payouts(bundle: &Bundle, key: &KeyName, file: &PaymentFacts) -> Vec<Payout> {
     let transfers = file.blocks.iter().flat_map(|block| &block.transfers);
     let each = transfers.map(|one| Payout {
         asset: Some(file.currency.code().into()),
@@ -150,7 +186,8 @@ fn bank_payouts(bundle: &Bundle, file: &PaymentFacts) -> Vec<Payout> {
         item: None,
         units: one.amount,
         to: one.creditor.to_string(),
-        payee: bundle.payee_name(one.creditor.as_str()).map(sanitize),
+        payee: bundle.payee_name(key, one.creditor.as_str()).map(sanitize),
+        is_funding: false,
     });
     each.collect()
 }

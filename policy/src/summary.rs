@@ -10,6 +10,7 @@ mod call;
 mod cards;
 mod client_text;
 mod details;
+mod gas;
 mod jwt;
 mod payment;
 mod safe;
@@ -92,17 +93,33 @@ pub enum NewestReading<'a> {
     Refused(&'a str),
 }
 
-/// Returns the lines of the complete text that the signed text of an edition before 4 lacks. Approvers see them beside
-/// the signed text, and do not sign them.
+/// Returns the lines of the newest edition's text that the signed text of an earlier edition lacks. Approvers see them
+/// beside the signed text, and do not sign them.
 pub fn unsigned_facts(
     bundle: &Bundle,
     request: &DecisionRequest<'_>,
     newest: NewestReading<'_>,
     client_text: &ClientText<'_>,
 ) -> String {
-    if Layout::of(bundle) == Layout::Complete {
-        return String::new();
+    let mut lines = Vec::new();
+    if Layout::of(bundle) == Layout::BeforeEditionFour {
+        lines.extend(lines_of_edition_four(bundle, request, newest, client_text));
     }
+    if let PolicyAction::Sign(facts @ Facts::TypedData(typed)) = request.action
+        && bundle.edition().lacks(EditionRule::GasPaymentsInText)
+    {
+        let payments = [gas::refund(bundle, request.key, typed), gas::operation_fee(bundle, facts)];
+        lines.extend(payments.into_iter().flatten().map(|line| format!("  {line}")));
+    }
+    lines.join("\n")
+}
+
+fn lines_of_edition_four(
+    bundle: &Bundle,
+    request: &DecisionRequest<'_>,
+    newest: NewestReading<'_>,
+    client_text: &ClientText<'_>,
+) -> Vec<String> {
     let signed = text_in(bundle, Layout::BeforeEditionFour, request, client_text);
     let signed: BTreeSet<_> = signed.lines().collect();
     let action = if let NewestReading::Facts(facts) = newest { PolicyAction::Sign(facts) } else { request.action };
@@ -111,7 +128,7 @@ pub fn unsigned_facts(
         complete
             .extend(["\n  EDITION 4 REFUSES THIS CONTENT: ", &Layout::Complete.client_words(&why.replace("; ", ", "))]);
     }
-    complete.lines().filter(|line| !signed.contains(line)).collect::<Vec<_>>().join("\n")
+    complete.lines().filter(|line| !signed.contains(line)).map(String::from).collect()
 }
 
 fn text_in(bundle: &Bundle, layout: Layout, request: &DecisionRequest<'_>, client_text: &ClientText<'_>) -> String {
@@ -234,6 +251,9 @@ fn summary_in(bundle: &Bundle, layout: Layout, key: &KeyName, facts: &Facts) -> 
     if layout == Layout::Complete {
         details::of_facts(bundle, key, facts).iter().for_each(|part| text.extend(["; ", part]));
     }
+    if bundle.edition().has(EditionRule::GasPaymentsInText) {
+        gas::operation_fee(bundle, facts).iter().for_each(|part| text.extend(["; ", part]));
+    }
     text
 }
 
@@ -260,7 +280,7 @@ fn content(bundle: &Bundle, layout: Layout, key: &KeyName, facts: &Facts) -> Str
         Facts::Jwt(facts) => jwt::jwt(layout, facts),
         Facts::Raw(raw) => format!("raw digest of {} bytes, of {}", raw.bytes, wording(bundle).unknown_content),
         Facts::RawList(list) => format!("{} raw digests, each of {}", list.len(), wording(bundle).unknown_content),
-        Facts::Payment(file) => payment::payment_file(bundle, layout, file),
+        Facts::Payment(file) => payment::payment_file(bundle, layout, key, file),
         Facts::TypedData(typed) => allowance::typed_data(bundle, layout, key, typed),
         Facts::Opaque(o) => match bundle.contracts.decode_call(o) {
             Some(Ok(call)) => call::call(bundle, layout, &call),
@@ -313,10 +333,10 @@ fn effects(bundle: &Bundle, key: &KeyName, tx: &TransactionFacts) -> String {
     let mut text = String::new();
     for movement in &Transfers::of_calls(bundle, key.as_str(), std::slice::from_ref(tx)).list {
         // Writing to a string does not fail.
-        let _ = write!(text, "; {}", movement_text(bundle, &tx.chain, movement));
+        let _ = write!(text, "; {}", movement_text(bundle, key, &tx.chain, movement));
     }
     for allowance in &tx.allowances {
-        let _ = write!(text, "; {}", allowance::allowance(bundle, &tx.chain, allowance));
+        let _ = write!(text, "; {}", allowance::allowance(bundle, key, &tx.chain, allowance));
     }
     text
 }
@@ -326,11 +346,11 @@ fn attribution_suffix(to: &str) -> String {
     if to.is_empty() { String::new() } else { format!("; attributed to {} (ERC-8021)", sanitize(to)) }
 }
 
-fn movement_text(bundle: &Bundle, chain: &str, movement: &Transfer<'_>) -> String {
+fn movement_text(bundle: &Bundle, key: &KeyName, chain: &str, movement: &Transfer<'_>) -> String {
     let from = if movement.from.is_empty() { String::new() } else { format!(" from {}", sanitize(movement.from)) };
     let amount = amount_text(bundle, chain, movement.asset, movement.amount);
     let to = sanitize(movement.to);
-    format!("{amount}{from} to {to}{}{}", payee_suffix(bundle, movement.to), own_address_suffix(movement))
+    format!("{amount}{from} to {to}{}{}", payee_suffix(bundle, key, movement.to), own_address_suffix(movement))
 }
 
 /// Says that the payee is the key's own address, and what it is for. Only edition 3 knows that of a payment.
@@ -371,8 +391,10 @@ fn contract(asset: &AssetRef) -> String {
 }
 
 /// The name that the lists give a payee. Bundles of the first edition have no names.
-fn payee_suffix(bundle: &Bundle, payee: &str) -> String {
-    bundle.payee_name(payee).map_or_else(String::new, |name| format!(", which the policy calls {}", sanitize(name)))
+fn payee_suffix(bundle: &Bundle, key: &KeyName, payee: &str) -> String {
+    bundle
+        .payee_name(key, payee)
+        .map_or_else(String::new, |name| format!(", which the policy calls {}", sanitize(name)))
 }
 
 /// A warning that the signature may be worth nothing, if the content is for another account than the key's.

@@ -2,7 +2,7 @@
 //! classification, on every chain.
 
 use crate::bundle::actions::{CONSOLIDATE, FUND_DEPOSIT};
-use crate::bundle::{Bundle, KeyPaths, PathRole, RENT_PER_BYTE_DEFAULT};
+use crate::bundle::{Bundle, KeyPaths, PathRole};
 use tally_domain::facts::{
     Amount, AssetRef, CANCEL_NONCE, CLOSE_ACCOUNT, Movement, Paths, Payee, Payout, SpendFacts, SpendTerms,
     TransactionFacts,
@@ -85,8 +85,8 @@ impl<'a> Transfers<'a> {
 
     /// The movements of a Bitcoin, Solana or Tron transaction. Those that a wallet treats as change come last.
     pub(crate) fn of_spend(bundle: &Bundle, key: &str, spend: &'a SpendFacts) -> Self {
-        let price = bundle.networks.get(key).and_then(|settings| settings.rent_per_byte);
-        let rent_of = |bytes: u64| u128::from(bytes) * u128::from(price.unwrap_or(RENT_PER_BYTE_DEFAULT));
+        let price = bundle.networks.rent_per_byte(key, bundle.edition());
+        let rent_of = |bytes: u64| u128::from(bytes) * u128::from(price);
         let roles = roles(bundle, key);
         let inputs = bitcoin_inputs(spend);
         let inputs_path = roles.and(inputs).map(common_path);

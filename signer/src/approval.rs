@@ -73,7 +73,8 @@ impl<'a> ApprovalQuery<'a> {
         self.verified
     }
 
-    pub(crate) fn request(&self) -> DecisionRequest<'a> {
+    /// The request as the policy sees it.
+    pub fn request(&self) -> DecisionRequest<'a> {
         let intent = self.verified.intent();
         DecisionRequest::of(intent, self.action)
     }

@@ -101,6 +101,10 @@ pub(super) fn load(files: &Files, signed: Option<Header>, purpose: LoadFor) -> R
     let entities = vocabulary
         .entities(edition, &roster, &client_groups, &lists, has_entity)
         .map_err(|problem| BundleError::in_file(ROSTER, problem))?;
+    let accounts = AccountIndex::build(edition, files, &rules, &lists, &limits, purpose)?;
+    let wallets = Wallets::load(files, &keys, &warnings)?;
+    let ceremonies = ceremonies::load(files, &keys, &warnings)?;
+    let (payee_names, naming_lists) = lists::load_names(files, &warnings, rules.list(), &limits)?;
     Ok(Bundle {
         header,
         edition,
@@ -108,13 +112,14 @@ pub(super) fn load(files: &Files, signed: Option<Header>, purpose: LoadFor) -> R
         files_digest: files_digest(files),
         max_validity_ms,
         ecdsa_engine,
-        accounts: AccountIndex::build(edition, files, &rules, &lists, &limits, purpose)?,
+        accounts,
         roster,
         admins,
         lists,
-        wallets: Wallets::load(files, &keys, &warnings)?,
-        ceremonies: ceremonies::load(files, &keys, &warnings)?,
-        payee_names: lists::load_names(files, &warnings, rules.list(), &limits)?,
+        wallets,
+        ceremonies,
+        payee_names,
+        naming_lists,
         decision_entities: OnceLock::new(),
         client_groups,
         lookalikes: OnceLock::new(),

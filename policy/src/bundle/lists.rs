@@ -9,6 +9,7 @@ pub(super) use detect::is_base58_or_bech32 as looks_like_address;
 use super::Limit;
 use super::address::{address_in, address_problem, any_address, has_bad_checksum};
 use super::name_use::{NameUse, list_use};
+use super::naming::NamingList;
 use super::parse::{self, confusable_character, is_invisible, valid_name};
 use super::rules::Rule;
 use super::warnings::Warnings;
@@ -61,7 +62,7 @@ pub(crate) fn load_all(files: &BTreeMap<String, Vec<u8>>, warnings: &Warnings) -
     Ok(lists)
 }
 
-/// Loads the payee names in a bundle's lists.
+/// Loads the payee names in a bundle's lists and, from edition 5, the lists that give them.
 ///
 /// From edition 3 on, the names in a deny-list are only comments. Approvers never see them, so they cannot mislead, and
 /// adding a named entry needs no time lock.
@@ -70,20 +71,25 @@ pub(crate) fn load_names(
     warnings: &Warnings,
     rules: &[Rule],
     limits: &[Limit],
-) -> Result<PayeeNames, BundleError> {
+) -> Result<(PayeeNames, Vec<NamingList>), BundleError> {
     let edition = warnings.edition();
-    let gives_names = |list: String| {
+    let gives_names = |list: &str| {
         if edition.has(EditionRule::DenyListsNameNobody) {
-            list_use(&list, rules, limits, edition) != NameUse::Deny
+            list_use(list, rules, limits, edition) != NameUse::Deny
         } else {
             edition.has(EditionRule::ListTables)
         }
     };
     let mut names = PayeeNames::new();
-    for path in files.keys().filter(|path| name_from_path(path).is_some_and(gives_names)) {
-        ListFile { path, text: parse::text(files, path)?, warnings }.load(Some(&mut names))?;
+    let mut naming_lists = Vec::new();
+    for path in files.keys() {
+        let Some(list) = name_from_path(path).filter(|list| gives_names(list)) else { continue };
+        let named = ListFile { path, text: parse::text(files, path)?, warnings }.load(Some(&mut names))?;
+        if edition.has(EditionRule::NamesFromKeysLists) && !named.is_empty() {
+            naming_lists.push(NamingList::new(&list, named, rules, limits));
+        }
     }
-    Ok(names)
+    Ok((names, naming_lists))
 }
 
 /// Reads an IBAN as people write it, in groups and in any case.
@@ -110,7 +116,8 @@ impl ListFile<'_> {
         BundleError::at(self.path, self.text, byte, problem)
     }
 
-    /// Returns the entries. With `names`, collects their names instead, so that a long list is not in memory twice.
+    /// Returns the entries. With `names`, collects their names and returns only the named entries, so that a long list
+    /// of addresses is not in memory twice.
     fn load(&self, mut names: Option<&mut PayeeNames>) -> Result<BTreeSet<ListEntry>, BundleError> {
         if let Some(byte) = self.text.find('\r').filter(|_| !self.text.contains('\n')) {
             self.warnings.error_or_warn(self.error(byte, Problem::CarriageReturns))?;
@@ -141,6 +148,8 @@ impl ListFile<'_> {
             }
             if names.is_none() {
                 entries.insert(entry);
+            } else if name.is_some() {
+                entries.insert(entry.canonical());
             }
         }
         Ok(entries)

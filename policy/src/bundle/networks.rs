@@ -18,8 +18,10 @@ use toml::Spanned;
 const NETWORK_FORM: &str = "bitcoin, bitcoin-testnet, bitcoin-testnet4, bitcoin-signet, bitcoin-regtest, solana, \
                             solana-devnet, solana-testnet, tron, tron-shasta, tron-nile, or an EVM chain such as eip155:1";
 
-/// The lamports that keep one byte of a Solana account exempt from rent, from edition 3 (SIMD-0437).
-pub(crate) const RENT_PER_BYTE_DEFAULT: u64 = 696;
+/// The lamports that keep one byte of a Solana account exempt from rent. SIMD-0437 lowers the price in steps from the
+/// highest to the lowest, and its fallback restores the highest.
+const RENT_PER_BYTE_HIGHEST: u64 = 6_960;
+const RENT_PER_BYTE_LOWEST: u64 = 696;
 
 /// The settings of each key that the file names.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -34,7 +36,7 @@ pub struct KeyNetwork {
     /// per virtual byte.
     pub(crate) max_fee: Option<u64>,
     pub(crate) max_fee_rate: Option<u64>,
-    /// Overrides [`RENT_PER_BYTE_DEFAULT`].
+    /// The price of Solana's rent, in place of the edition's default.
     pub rent_per_byte: Option<u64>,
     /// Third-party accounts that may pay a transaction's fee or be its nonce authority.
     pub(crate) sponsors: BTreeSet<String>,
@@ -111,6 +113,13 @@ impl Networks {
 
     pub fn get(&self, key: &str) -> Option<&KeyNetwork> {
         self.0.get(key)
+    }
+
+    /// The lamports that one byte of a new Solana account costs the key, from edition 3.
+    pub(crate) fn rent_per_byte(&self, key: &str, edition: Edition) -> u64 {
+        let default =
+            if edition.has(EditionRule::HighestDefaultRent) { RENT_PER_BYTE_HIGHEST } else { RENT_PER_BYTE_LOWEST };
+        self.get(key).and_then(|settings| settings.rent_per_byte).unwrap_or(default)
     }
 
     pub fn keys(&self) -> impl Iterator<Item = &str> {

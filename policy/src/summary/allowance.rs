@@ -2,18 +2,18 @@
 //! a new bundle edition.
 
 use super::wording::{Wording, wording};
-use super::{Layout, amount_text, contract, movement_text, on_behalf, payee_suffix, safe, sanitize};
+use super::{Layout, amount_text, contract, gas, movement_text, on_behalf, payee_suffix, safe, sanitize};
 use crate::bundle::Bundle;
 use crate::transfers::Transfers;
 use std::fmt::Write as _;
 use tally_domain::facts::{Allowance, AllowanceCap, AssetRef, Authorization, TypedDataFacts};
-use tally_domain::{KeyName, UnixMillis};
+use tally_domain::{EditionRule, KeyName, UnixMillis};
 
 pub(super) fn typed_data(bundle: &Bundle, layout: Layout, key: &KeyName, typed: &TypedDataFacts) -> String {
     let mut text = heading(layout, typed);
     for allowance in &typed.allowances {
         // Writing to a string does not fail.
-        let _ = write!(text, "; {}", self::allowance(bundle, &typed.chain, allowance));
+        let _ = write!(text, "; {}", self::allowance(bundle, key, &typed.chain, allowance));
     }
     if let Some(transaction) = typed.safe.as_deref() {
         text.push_str(&safe::transaction(bundle, layout, key, &typed.contract, transaction));
@@ -21,7 +21,7 @@ pub(super) fn typed_data(bundle: &Bundle, layout: Layout, key: &KeyName, typed: 
     match typed.authorization.as_deref() {
         Some(Authorization::Transfer { movement, after, before, .. }) => {
             for movement in &Transfers::of_authorization(bundle, key.as_str(), &typed.chain, movement).list {
-                let _ = write!(text, "; {}", movement_text(bundle, &typed.chain, movement));
+                let _ = write!(text, "; {}", movement_text(bundle, key, &typed.chain, movement));
             }
             text.push_str(&submission_window(wording(bundle), *after, *before));
         }
@@ -30,6 +30,9 @@ pub(super) fn typed_data(bundle: &Bundle, layout: Layout, key: &KeyName, typed: 
         }
         None if typed.allowances.is_empty() && typed.safe.is_none() => text.push_str("; what it moves is not known"),
         None => {}
+    }
+    if bundle.edition().has(EditionRule::GasPaymentsInText) {
+        gas::refund(bundle, key, typed).iter().for_each(|line| text.extend(["; ", line]));
     }
     text.push_str(&on_behalf(typed.on_behalf.as_deref()));
     for (path, value) in &typed.fields {
@@ -70,7 +73,7 @@ fn submission_window(words: &Wording, after: Option<u64>, before: Option<u64>) -
     format!(", if {}{after}{before}", words.submitted)
 }
 
-pub(super) fn allowance(bundle: &Bundle, chain: &str, allowance: &Allowance) -> String {
+pub(super) fn allowance(bundle: &Bundle, key: &KeyName, chain: &str, allowance: &Allowance) -> String {
     let words = wording(bundle);
     let revoked = bundle.revokes_nft_allowance(chain, allowance);
     let what = match (allowance.cap, &allowance.asset) {
@@ -87,7 +90,7 @@ pub(super) fn allowance(bundle: &Bundle, chain: &str, allowance: &Allowance) -> 
     if revoked {
         return format!("nobody may move {what} any more");
     }
-    let spender = format!("{}{}", sanitize(&allowance.spender), payee_suffix(bundle, &allowance.spender));
+    let spender = format!("{}{}", sanitize(&allowance.spender), payee_suffix(bundle, key, &allowance.spender));
     let mut text = format!("{spender} may move {what}");
     // Writing to a string does not fail.
     if !allowance.owner.is_empty() {

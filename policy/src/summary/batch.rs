@@ -36,8 +36,8 @@ pub(super) fn batch(
             nonce.map(|(_, nonce)| format!("{} with nonce {}", sanitize(&typed.primary_type), sanitize(nonce))),
         );
     }
-    parts.extend(transfers.list.iter().map(|one| movement_text(bundle, chain, one)));
-    parts.extend(allowances.into_iter().map(|one| allowance::allowance(bundle, chain, one)));
+    parts.extend(transfers.list.iter().map(|one| movement_text(bundle, key, chain, one)));
+    parts.extend(allowances.into_iter().map(|one| allowance::allowance(bundle, key, chain, one)));
     parts.join("; ")
 }
 

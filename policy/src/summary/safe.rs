@@ -27,7 +27,7 @@ pub(super) fn transaction(
 }
 
 fn one_call(bundle: &Bundle, layout: Layout, key: &KeyName, safe_address: &str, call: &SafeCall) -> String {
-    let to = format!("{}{}", sanitize(&call.to), payee_suffix(bundle, &call.to));
+    let to = format!("{}{}", sanitize(&call.to), payee_suffix(bundle, key, &call.to));
     let head = match call.is_delegatecall {
         true => format!(
             "; DELEGATECALL: the code of {to} runs as the Safe itself. It may take all that the Safe has, and change \

@@ -26,7 +26,7 @@ pub(super) fn spend(bundle: &Bundle, layout: Layout, key: &KeyName, spend: &Spen
     };
     let mut parts = vec![format!("{headline} on {}", spend.network)];
     parts.extend(terms(bundle, spend, &transfers));
-    parts.extend(transfers.decided().map(|(_, one)| payment(bundle, transfers.chain, one)));
+    parts.extend(transfers.decided().map(|(_, one)| payment(bundle, key, transfers.chain, one)));
     let change = transfers.list.iter().filter(|one| one.flow == Flow::Change);
     parts.extend(
         change.map(|one| {
@@ -97,7 +97,7 @@ fn moved(bundle: &Bundle, chain: &str, one: &Transfer<'_>) -> String {
     }
 }
 
-fn payment(bundle: &Bundle, chain: &str, one: &Transfer<'_>) -> String {
+fn payment(bundle: &Bundle, key: &KeyName, chain: &str, one: &Transfer<'_>) -> String {
     let Transfer { method, to, payee, .. } = one;
     let payee_kind = match payee {
         Payee::Wallet | Payee::Unscanned => "",
@@ -106,7 +106,7 @@ fn payment(bundle: &Bundle, chain: &str, one: &Transfer<'_>) -> String {
     };
     let method_note = if *method == TRANSFER { String::new() } else { format!(" ({method})") };
     let amount = moved(bundle, chain, one);
-    let name = payee_suffix(bundle, to);
+    let name = payee_suffix(bundle, key, to);
     let own = own_address_suffix(one);
     format!("{amount} to {payee_kind}{to}{name}{own}{method_note}")
 }

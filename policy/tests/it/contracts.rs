@@ -239,7 +239,7 @@ fn safe_calls_are_displayed_like_transaction_calls() {
     let b = bundle(&files);
     let rendered = |batch: &str, delegated, effect| {
         let call = SafeCall { to: CONTRACT.into(), is_delegatecall: delegated, effect };
-        let safe = SafeTransaction { multisend_address: batch.into(), calls: vec![call] };
+        let safe = SafeTransaction { multisend_address: batch.into(), calls: vec![call], refund: None };
         summary(
             &b,
             &Facts::TypedData(TypedDataFacts {

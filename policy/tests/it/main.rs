@@ -33,6 +33,7 @@ mod decide;
 mod diff;
 mod dual_control;
 mod ecdsa_engine;
+mod edition_five_texts;
 mod editions;
 mod freeze;
 mod jwts;

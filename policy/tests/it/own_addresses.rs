@@ -266,6 +266,14 @@ fn rent_has_the_bundles_price_and_is_not_a_network_fee() {
     let networks = "[[key]]\nname = 'sol'\nnetwork = 'solana'\nrent_per_byte = 1_000";
     let files = exchange_with(&[("policy.cedar", &rule(293_000 + FEE)), ("networks.toml", networks)]);
     assert_eq!(verdict(&bundle(&files), "sol", &opening), "seen");
+
+    for (edition, default) in [(4, 696), (5, 6_960)] {
+        let header = format!("version = 1\nedition = {edition}\n");
+        let networks = "[[key]]\nname = 'sol'\nnetwork = 'solana'";
+        let rule = rule(293 * default + FEE);
+        let files = exchange_with(&[("policy.cedar", &rule), ("networks.toml", networks), ("bundle.toml", &header)]);
+        assert_eq!(verdict(&bundle(&files), "sol", &opening), "seen", "edition {edition}");
+    }
 }
 
 #[test]

@@ -252,3 +252,23 @@ fn provider_may_be_named_value_only_before_edition_four() {
     files.insert("bundle.toml".into(), b"version = 1\nedition = 4\n".into());
     assert!(load_error(&files).to_string().contains("risk provider name"));
 }
+
+#[test]
+fn an_answer_is_flagged_if_it_rules_out_a_permit_without_approvals() {
+    let bundle = bundle_with(&[("permit", "when { context.risk.score < 30 && context.tx.asset == \"USDC\" }")]);
+    let answers = |bundle: &Bundle, intent: &Intent| -> Vec<_> {
+        bundle.risk_verdicts(intent).iter().map(|risk| (risk.answer(), risk.flagged)).collect()
+    };
+    assert_eq!(answers(&bundle, &scored(29)), [("low, score 29".into(), false)]);
+    assert_eq!(answers(&bundle, &scored(30)), [("low, score 30".into(), true)]);
+
+    // A client gains nothing by leaving out or forging a bad answer.
+    let forged = with_attestation(&attestation_with(0), &SigningKey::p256(&[1; 32]).unwrap());
+    for intent in [unscored(), forged] {
+        assert_eq!(answers(&bundle, &intent), [(String::new(), true)]);
+    }
+
+    let for_another_key = bundle_with(&[("permit", "when { resource == Key::\"cold\" && context.risk.score < 30 }")]);
+    assert_eq!(answers(&for_another_key, &unscored()), []);
+    assert_eq!(answers(&for_another_key, &scored(99)), [("low, score 99".into(), false)]);
+}

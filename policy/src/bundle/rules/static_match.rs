@@ -27,21 +27,21 @@ use Holds::{Always, Maybe, Never};
 ///
 /// Only the analysis of edition 4 is sound. The earlier one says how released versions classify a change.
 pub fn rule_matches(rule: &Rule, client: &RosterClient, action: &str, edition: Edition) -> Holds {
-    evaluate(rule, &PartialRequest { client, action, edition, resource: None })
+    evaluate(rule, &PartialRequest { client: Some(client), action: Some(action), edition, resource: None })
 }
 
 /// Whether the rule matches this client's requests for this action on one resource, given by its entity type and ID.
 /// It ignores action groups, and only advises clients.
 pub fn rule_matches_on(rule: &Rule, client: &RosterClient, action: &str, resource: (&str, &str)) -> Holds {
-    evaluate(
-        rule,
-        &PartialRequest {
-            client,
-            action,
-            edition: EditionRule::RestrictionsLiftNoDenial.since(),
-            resource: Some(resource),
-        },
-    )
+    let edition = EditionRule::RestrictionsLiftNoDenial.since();
+    evaluate(rule, &PartialRequest { client: Some(client), action: Some(action), edition, resource: Some(resource) })
+}
+
+/// Whether the rule may match some request for this key, by this client or by any. From edition 5, the text that
+/// approvers sign depends on the answer, so a more exact analysis needs a new edition.
+pub(crate) fn may_match_key(rule: &Rule, client: Option<&RosterClient>, key: &str) -> bool {
+    let edition = EditionRule::NamesFromKeysLists.since();
+    evaluate(rule, &PartialRequest { client, action: None, edition, resource: Some(("Key", key)) }) != Never
 }
 
 fn evaluate(rule: &Rule, request: &PartialRequest<'_>) -> Holds {
@@ -78,8 +78,10 @@ fn from_bool(result: bool) -> Holds {
 }
 
 struct PartialRequest<'a> {
-    client: &'a RosterClient,
-    action: &'a str,
+    /// `None` stands for any client.
+    client: Option<&'a RosterClient>,
+    /// `None` stands for any action.
+    action: Option<&'a str>,
     edition: Edition,
     /// The entity type and ID. `None` stands for any key.
     resource: Option<(&'a str, &'a str)>,
@@ -150,7 +152,7 @@ impl PartialRequest<'_> {
             // The context of a signing action can also have the records of risk providers.
             "has" if self.resource.is_some() => Maybe,
             "has" if self.is_sound() && variable(left) == Some("context") => {
-                let record = actions::find(self.action).map(|action| action.record);
+                let record = self.action.and_then(actions::find).map(|action| action.record);
                 part("attr").as_str().map_or(Maybe, |name| from_bool(name == "now" || Some(name) == record))
             }
             _ => Maybe,
@@ -175,9 +177,13 @@ impl PartialRequest<'_> {
     /// Whether the variable equals this entity or is in it.
     fn is_in(&self, variable: &str, entity: &Value) -> Holds {
         match (variable, type_and_id(entity)) {
-            ("principal", Some(("Client", id))) => from_bool(self.client.id.as_str() == id),
-            ("principal", Some(("Group", id))) => from_bool(self.client.groups.iter().any(|group| group == id)),
-            ("action", Some(("Action", id))) => from_bool(self.action == id),
+            ("principal", Some(("Client", id))) => {
+                self.client.map_or(Maybe, |client| from_bool(client.id.as_str() == id))
+            }
+            ("principal", Some(("Group", id))) => {
+                self.client.map_or(Maybe, |client| from_bool(client.groups.iter().any(|group| group == id)))
+            }
+            ("action", Some(("Action", id))) => self.action.map_or(Maybe, |action| from_bool(action == id)),
             ("resource", named @ Some(_)) if self.resource.is_some() => from_bool(named == self.resource),
             ("resource", Some(("Domain", _))) if self.is_sound() => Never,
             _ => Maybe,

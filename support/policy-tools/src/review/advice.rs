@@ -57,10 +57,11 @@ pub(super) fn warnings(bundle: &Bundle, files: &Files) -> Vec<Text> {
     found
 }
 
-/// Nodes cannot look up the price of Solana's rent, and the default is the lowest one that is planned.
+/// Nodes cannot look up the price of Solana's rent, and before edition 5 the default is the lowest one that is planned.
 fn rent_warnings(bundle: &Bundle) -> Vec<Text> {
-    // Earlier editions have no such setting.
-    if bundle.edition().lacks(EditionRule::MoreSolanaInstructions) {
+    // Editions 1 and 2 have no such setting.
+    let edition = bundle.edition();
+    if edition.lacks(EditionRule::MoreSolanaInstructions) || edition.has(EditionRule::HighestDefaultRent) {
         return Vec::new();
     }
     let listed = || bundle.networks().keys().filter_map(|key| Some((key, bundle.networks().get(key)?)));

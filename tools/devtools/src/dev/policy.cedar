@@ -49,7 +49,8 @@ when { context.behaviour.verdict == "usual" && context.tx.fee.lessThanOrEqual(de
 
 @id("watched-approved") @approvals("2 of treasury")
 permit (principal in Group::"payouts", action == Action::"sign", resource == Key::"watched")
-when { context.tx.fee.lessThanOrEqual(decimal("0.05")) };
+when { context.tx.fee.lessThanOrEqual(decimal("0.5"))
+       && (context.tx.to in List::"vendors" || context.tx.fee.lessThanOrEqual(decimal("0.05"))) };
 
 @id("watched-lookalikes")
 forbid (principal, action == Action::"sign", resource == Key::"watched")

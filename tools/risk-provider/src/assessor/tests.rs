@@ -246,3 +246,14 @@ fn a_reason_shows_no_card_number() {
     let reason = site.assessor.assess(&intent, site.now).unwrap().reason;
     assert!(reason.starts_with("other:") && !reason.contains("1111"), "{reason}");
 }
+
+/// Nodes do not depend on this crate, so they have their own list of its verdicts.
+#[test]
+fn nodes_recognize_the_model_and_explain_every_verdict() {
+    assert!(tally_risk::Settings::default().model().starts_with("history-"));
+    for verdict in tally_risk::Verdict::ALL {
+        let risk =
+            tally_policy::RiskVerdict { verdict: Some(verdict.name().into()), built_in: true, ..Default::default() };
+        assert!(risk.meaning().is_some(), "{verdict:?}");
+    }
+}
