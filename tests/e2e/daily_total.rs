@@ -199,3 +199,19 @@ async fn request_does_not_become_pending_under_a_bundle_that_was_just_replaced()
     // The audit reports a decision under a bundle that was no longer active.
     examples::assert_audit_passes(&cluster);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_approver_reads_which_total_a_payment_passes() {
+    let cluster = examples::prepare("daily-total");
+    admins::sign_first(&cluster, DAY_MS);
+    let cluster = cluster.started().await;
+    let node = cluster.at(0);
+    create_hot(&node).await;
+    node.sign(&node.sign_intent(pay_usdc(VENDOR, 0, 30_000_000_000)).unwrap()).await.unwrap();
+    let intent = node.sign_intent(pay_usdc(VENDOR, 1, 25_000_000_000).ask_approval()).unwrap();
+    assert_eq!(reason(node.sign(&intent).await), Reason::ApprovalsRequired);
+
+    let shown = cluster.run_text(0, &format!("tally request show {}", intent.request_id()));
+    let passed = "It passes the 50000 USD in 24h that limit unapproved-day allows without approval. 30000 USD is used.";
+    assert!(shown.contains(passed) && shown.contains("25000.00 USD, at the policy's prices"), "{shown}");
+}

@@ -6,6 +6,7 @@ use crate::exact_key::known_schemes;
 use crate::liveness::ProbeTimeouts;
 use crate::response::{self, BadField, RequestInfo};
 use crate::timeouts::{READ, Timeouts};
+use std::ops::Range;
 use tally_domain::balances::{BALANCES_TYPE, Balance, Balances};
 use tally_domain::dsse::Envelope;
 use tally_domain::outcome::{OUTCOME_TYPE, Outcome, Progress};
@@ -34,6 +35,30 @@ pub struct Indexed<T> {
     /// Set if the node has dropped old requests, or if its machine is new or was restored. Results are complete after
     /// this time. Reports still count dropped requests, from daily totals.
     pub complete_since: Option<UnixMillis>,
+    /// What else the node's log lacks in the period of the query. Nodes before version 0.5 do not say.
+    pub coverage: Option<Coverage>,
+}
+
+/// What a node's log lacks in the period of a query.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Coverage {
+    /// The node.
+    pub node: String,
+    /// Whether it is or was a witness, which sees only requests that need a limit or an approval.
+    pub witness: bool,
+    /// The periods in which it may have missed requests because it was stopped, oldest first.
+    pub downtimes: Vec<Range<UnixMillis>>,
+    /// The signers in its active bundle. Their logs together have every payment.
+    pub signers: Vec<String>,
+    /// The time before which it has dropped single requests.
+    pub retained_from: Option<UnixMillis>,
+}
+
+fn read_coverage(v1::Coverage { node, witness, downtimes, signers, retained_from_ms }: v1::Coverage) -> Coverage {
+    let downtimes = downtimes.iter().map(|down| UnixMillis(down.since_ms)..UnixMillis(down.until_ms)).collect();
+    let retained_from = Some(UnixMillis(retained_from_ms)).filter(|time| time.0 > 0);
+    Coverage { node, witness, downtimes, signers, retained_from }
 }
 
 /// A report.
@@ -57,9 +82,25 @@ pub enum Tenants {
     All,
 }
 
-fn indexed<T>(found: T, next: String, behind: u64, complete_since_ms: u64) -> Result<Indexed<T>, BadField> {
+fn indexed<T>(
+    found: T,
+    next: String,
+    behind: u64,
+    complete_since_ms: u64,
+    coverage: Option<v1::Coverage>,
+) -> Result<Indexed<T>, BadField> {
+    let coverage = coverage.map(read_coverage);
     let complete_since = Some(UnixMillis(complete_since_ms)).filter(|since| since.0 > 0);
-    Ok(Indexed { found, next: Some(next).filter(|next| !next.is_empty()), behind, complete_since })
+    Ok(Indexed { found, next: Some(next).filter(|next| !next.is_empty()), behind, complete_since, coverage })
+}
+
+/// An older node ignores the choice of the signature's time, and would answer another question.
+fn check_understood(by_signature: bool, coverage: Option<&v1::Coverage>) -> Result<(), BadField> {
+    if by_signature && coverage.is_none() {
+        Err(BadField("coverage, which needs a node of version 0.5"))
+    } else {
+        Ok(())
+    }
 }
 
 impl Client {
@@ -73,6 +114,30 @@ impl Client {
         limit: u32,
         page: Option<&str>,
     ) -> Result<Indexed<Vec<(RequestInfo, Option<RequestDetails>)>>, ClientError> {
+        self.search_page(filter, false, limit, page).await
+    }
+
+    /// Like [`Client::search_requests`], but finds only signed requests, and applies the filter's times to their
+    /// signature.
+    ///
+    /// # Errors
+    /// [`ClientError`], also if the node is older than version 0.5.
+    pub async fn search_signed(
+        &self,
+        filter: RequestFilter,
+        limit: u32,
+        page: Option<&str>,
+    ) -> Result<Indexed<Vec<(RequestInfo, Option<RequestDetails>)>>, ClientError> {
+        self.search_page(filter, true, limit, page).await
+    }
+
+    async fn search_page(
+        &self,
+        filter: RequestFilter,
+        by_signature: bool,
+        limit: u32,
+        page: Option<&str>,
+    ) -> Result<Indexed<Vec<(RequestInfo, Option<RequestDetails>)>>, ClientError> {
         let tenant = self.tenant_filter(Tenants::Own);
         let page_token = page.unwrap_or_default().into();
         let request = v1::SearchRequestsRequest {
@@ -80,18 +145,21 @@ impl Client {
             filter: Some(filter),
             page_size: limit,
             page_token,
+            by_signature,
             known_schemes: known_schemes(),
         };
         let send = |c, r: v1::SearchRequestsRequest| async move {
             ActivityServiceClient::new(c).max_decoding_message_size(RESPONSE_MAX_BYTES).search_requests(r).await
         };
         let read = |page: v1::SearchRequestsResponse| {
+            check_understood(by_signature, page.coverage.as_ref())?;
             let found = page.requests.into_iter().map(|one| Ok((response::request(one.request)?, one.details)));
             indexed(
                 found.collect::<Result<_, BadField>>()?,
                 page.next_page_token,
                 page.behind_leaves,
                 page.complete_since_ms,
+                page.coverage,
             )
         };
         self.call(QUERY, request, send, read).await
@@ -108,14 +176,47 @@ impl Client {
         language: &str,
         page: Option<&str>,
     ) -> Result<Indexed<Vec<u8>>, ClientError> {
+        self.export_part(tenants, filter, false, language, page).await
+    }
+
+    /// Like [`Client::export_requests`], for the payments that were signed within the filter's times. A report for the
+    /// same period counts exactly these.
+    ///
+    /// # Errors
+    /// [`ClientError`], also if the node is older than version 0.5.
+    pub async fn export_signed_payments(
+        &self,
+        tenants: Tenants,
+        filter: RequestFilter,
+        language: &str,
+        page: Option<&str>,
+    ) -> Result<Indexed<Vec<u8>>, ClientError> {
+        self.export_part(tenants, filter, true, language, page).await
+    }
+
+    async fn export_part(
+        &self,
+        tenants: Tenants,
+        filter: RequestFilter,
+        signed_payments: bool,
+        language: &str,
+        page: Option<&str>,
+    ) -> Result<Indexed<Vec<u8>>, ClientError> {
         let tenant = self.tenant_filter(tenants);
         let page_token = page.unwrap_or_default().into();
-        let request = v1::ExportRequestsRequest { tenant, filter: Some(filter), language: language.into(), page_token };
+        let request = v1::ExportRequestsRequest {
+            tenant,
+            filter: Some(filter),
+            language: language.into(),
+            page_token,
+            signed_payments,
+        };
         let send = |c, r: v1::ExportRequestsRequest| async move {
             ActivityServiceClient::new(c).max_decoding_message_size(RESPONSE_MAX_BYTES).export_requests(r).await
         };
         self.call(QUERY, request, send, |part| {
-            indexed(part.csv, part.next_page_token, part.behind_leaves, part.complete_since_ms)
+            check_understood(signed_payments, part.coverage.as_ref())?;
+            indexed(part.csv, part.next_page_token, part.behind_leaves, part.complete_since_ms, part.coverage)
         })
         .await
     }
@@ -127,7 +228,7 @@ impl Client {
     pub async fn report(
         &self,
         tenants: Tenants,
-        period: std::ops::Range<UnixMillis>,
+        period: Range<UnixMillis>,
         language: &str,
     ) -> Result<Indexed<Report>, ClientError> {
         let request = v1::GetReportRequest {
@@ -139,8 +240,8 @@ impl Client {
         let send = |c, r: v1::GetReportRequest| async move {
             ActivityServiceClient::new(c).max_decoding_message_size(RESPONSE_MAX_BYTES).get_report(r).await
         };
-        let read = |v1::GetReportResponse { title, tables, html, behind_leaves, complete_since_ms }| {
-            indexed(Report { title, tables, html }, String::new(), behind_leaves, complete_since_ms)
+        let read = |v1::GetReportResponse { title, tables, html, behind_leaves, complete_since_ms, coverage }| {
+            indexed(Report { title, tables, html }, String::new(), behind_leaves, complete_since_ms, coverage)
         };
         self.call(QUERY, request, send, read).await
     }

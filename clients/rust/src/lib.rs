@@ -69,7 +69,7 @@ mod watch;
 mod witnesses;
 mod wrap;
 
-pub use activity::{Indexed, Report, ReportTable, RequestDetails, RequestFilter, RequestPayment, Tenants};
+pub use activity::{Coverage, Indexed, Report, ReportTable, RequestDetails, RequestFilter, RequestPayment, Tenants};
 pub use archive::{ArchiveInfo, RetentionHold};
 pub use audit::LogCheckpoint;
 pub use backups::{BackupItem, BackupsInfo, OldBackup};
@@ -92,15 +92,16 @@ pub use profile::{ENDPOINTS_MAX, Profile, ProfileError, signing_key};
 pub use proofs::{Proof, ProofOptions};
 pub use renamed::*;
 pub use response::{
-    Acknowledgements, ActiveRule, ApprovalInfo, BanInfo, BucketInfo, BucketUsage, CertificateInfo, ChangeInfo,
-    ChangedKek, Child, CreatedKek, CreatedKey, DataKey, DecisionInfo, Deleted, DomainInfo, DomainKeyInfo, DoneBy,
-    EvaluationInfo, ExplanationInfo, FollowerInfo, FoundTokens, FreezeInfo, Frozen, HsmInfo, InterruptedCheckInfo,
-    KekInfo, KekVersionInfo, KeyBacking, KeyInfo, KeySigner, KeySigners, KeyUse, LatencyInfo, LimitChargeInfo,
-    LimitInfo, LimitsInfo, ListedSignature, LoggedApproval, NodeInfo, NotActive, OutcomeInfo, PathInfo, PeerInfo,
-    PendingDetails, PendingInfo, PolicyInfo, PresignatureStock, ProposalInfo, Proposed, QuorumInfo, ReplayCounts,
-    ReplayedChange, ReplicasInfo, ReportedBan, RequestInfo, RequestPage, RequestState, Revealed, RotationInfo, Signed,
-    SinkInfo, StageInfo, StateSyncInfo, Suspicions, SyncSourceInfo, TokenInfo, Tokenized, Unfrozen, Unwrapped,
-    VetoedBundle, WorkInfo, Wrapped, WrappedBy, together,
+    Acknowledgements, ActiveRule, ApprovalInfo, ApprovalReasons, ApprovalRule, BanInfo, BucketInfo, BucketUsage,
+    CertificateInfo, ChangeInfo, ChangedKek, Child, CreatedKek, CreatedKey, DataKey, DecisionInfo, Deleted, DomainInfo,
+    DomainKeyInfo, DoneBy, EvaluationInfo, ExplanationInfo, FollowerInfo, FoundTokens, FreezeInfo, Frozen, HsmInfo,
+    InterruptedCheckInfo, KekInfo, KekVersionInfo, KeyBacking, KeyInfo, KeySigner, KeySigners, KeyUse, LatencyInfo,
+    LimitChargeInfo, LimitInfo, LimitsInfo, ListedSignature, LoggedApproval, NodeInfo, NotActive, OutcomeInfo,
+    PassedLimit, PathInfo, PeerInfo, PendingDetails, PendingInfo, PolicyInfo, PresignatureStock, ProposalInfo,
+    Proposed, QuorumInfo, ReplayCounts, ReplayedChange, ReplicasInfo, ReportedBan, RequestInfo, RequestPage,
+    RequestState, RequestValue, Revealed, RiskAnswer, RotationInfo, Signed, SinkInfo, StageInfo, StateSyncInfo,
+    Suspicions, SyncSourceInfo, TokenInfo, Tokenized, Unfrozen, Unwrapped, VetoedBundle, WorkInfo, Wrapped, WrappedBy,
+    together,
 };
 pub use retry::ATTEMPTS_MAX;
 pub use shares::NewShares;

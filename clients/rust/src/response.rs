@@ -1,6 +1,7 @@
 //! Node responses, converted to this crate's types. Wire types do not leave this module.
 
 mod approval;
+mod approval_reasons;
 mod bundle;
 mod evaluation;
 mod freeze;
@@ -17,6 +18,7 @@ mod wrap;
 
 pub use approval::{ApprovalInfo, PathInfo, PendingDetails, PendingInfo};
 pub(crate) use approval::{approvals, pending, pending_details};
+pub use approval_reasons::{ApprovalReasons, ApprovalRule, PassedLimit, RequestValue, RiskAnswer};
 pub use bundle::{ChangeInfo, NotActive, ProposalInfo, Proposed, VetoedBundle};
 pub(crate) use bundle::{history, proposal, proposed, vetoed};
 pub use evaluation::{

@@ -42,6 +42,12 @@ pub struct LogState {
     pub is_new_or_restored: bool,
     /// Whether the cluster was rebuilt from backups.
     pub is_rebuilt: bool,
+    /// The node's name.
+    pub node: NodeName,
+    /// Whether it is or was a witness.
+    pub is_witness: bool,
+    /// The signers of the active bundle.
+    pub signers: Vec<NodeName>,
     /// How long a query waits for the index to reach the end.
     pub catch_up: Duration,
 }
@@ -84,6 +90,8 @@ pub struct QueryResult<T> {
     pub unindexed_entries: u64,
     /// See [`LogState::complete_since_ms`].
     pub complete_since_ms: u64,
+    /// What else the log lacks.
+    pub coverage: Proto<v1::Coverage>,
 }
 
 /// What the index adds to a request. The node takes everything else from its store.

@@ -169,11 +169,11 @@ fn bundle(event: &BundleEvent) -> Option<EventDraft> {
         )),
         BundleEvent::Vetoed { message } => {
             let (by, body) = message.claimed()?;
-            let name = BundleVeto::from_bytes(body).ok()?.bundle;
+            let BundleVeto { bundle: name, intent, .. } = BundleVeto::from_bytes(body).ok()?;
             Some(
                 new_draft(Kind::BundleVetoed, name)
                     .instance(format!("{}/{by}", name.digest))
-                    .with_fields(json!({ "by": by })),
+                    .with_fields(json!({ "by": by, "intent": intent.to_string() })),
             )
         }
         BundleEvent::Ready { .. }

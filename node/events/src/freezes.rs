@@ -26,7 +26,7 @@ pub(crate) fn draft(log: &impl Log, entry: &Event) -> Result<Option<EventDraft>,
             let name = FreezeName { by, id: freeze.id };
             new_draft(Kind::Frozen, &freeze.scope)
                 .instance(&name)
-                .with_fields(json!({ "freeze": name.to_string(), "by": name.by }))
+                .with_fields(json!({ "freeze": name.to_string(), "by": name.by, "intent": freeze.intent.to_string() }))
         }
         EventBody::Unfrozen { certificate } => {
             let body = certificate.votes.first().and_then(|message| message.claimed());
@@ -36,7 +36,9 @@ pub(crate) fn draft(log: &impl Log, entry: &Event) -> Result<Option<EventDraft>,
             let unknown = || EventDraft::new(Kind::Unfrozen, Audience::Unknown, "freezes");
             let names: Vec<_> = unfreeze.lifts.iter().map(ToString::to_string).collect();
             let draft = scope.map_or_else(unknown, |scope| new_draft(Kind::Unfrozen, &scope));
-            draft.instance(unfreeze.intent).with_fields(json!({ "freezes": names }))
+            draft
+                .instance(unfreeze.intent)
+                .with_fields(json!({ "freezes": names, "intent": unfreeze.intent.to_string() }))
         }
         _ => return Ok(None),
     }))

@@ -81,7 +81,8 @@ impl<L: Log> Reader<L> {
         let digest = hex::FromHex::from_hex(&intent).ok().map(Digest);
         let Some((id, digest)) = RequestId::from_hex(&request).zip(digest).filter(|_| is_needed) else { return Ok(0) };
         let Some(details) = self.details(&tenant, id, digest, event)? else { return Ok(0) };
-        let payments = details.payouts.len() + details.side_effects.consolidations.len();
+        let payments =
+            details.payouts.len() + details.side_effects.consolidations.len() + details.side_effects.uncounted.len();
         let bytes = details.summary.len() + payments * PAYMENT_BYTES;
         page.details.insert(intent, details);
         Ok(bytes)

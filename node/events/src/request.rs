@@ -11,7 +11,7 @@ mod limits;
 pub(crate) use context::ContextCache;
 pub use details::{RequestDetails, RequestKind};
 
-use crate::event::{Audience, CloudEvent, EventDraft};
+use crate::event::{Audience, CloudEvent, EventDraft, members};
 use crate::kind::Kind;
 use crate::reader::{Log, Reader, parse_entry};
 use context::{EntryPosition, Request, unless_archive_is_down};
@@ -222,13 +222,14 @@ impl<L: Log> Reader<L> {
             .map(|attestation| attestation.expires_at)
             .filter(|end| (position.time..pending.expires_at).contains(end))
             .min();
-        let needs = match (intent, self.log.bundle(Some(pending.bundle), position.time)?) {
+        let (needs, risks) = match (intent, self.log.bundle(Some(pending.bundle), position.time)?) {
             (Some(intent), Some(bundle)) => {
                 let needs = self.log.required_approvals(&intent, &bundle, position.time);
-                unless_archive_is_down(needs, &self.log, position)?.unwrap_or_default()
+                (unless_archive_is_down(needs, &self.log, position)?.unwrap_or_default(), bundle.risk_verdicts(&intent))
             }
-            _ => Vec::new(),
+            _ => Default::default(),
         };
+        let risks: Vec<_> = risks.iter().map(|risk| members(json!(risk))).collect();
         let path_json = |path: &tally_policy::ApprovalPath| {
             let groups = path.needed.iter().map(|quorum| (quorum.group.to_string(), quorum.needed.into()));
             json!({ "rule": path.rule, "groups": Value::Object(groups.collect()) })
@@ -237,7 +238,7 @@ impl<L: Log> Reader<L> {
         let data = json!({
             "needs": needs, "until": pending.expires_at.to_string(), "asked_at": pending.leader,
             "statement_until": attestation_expiry.map(|end| end.to_string()),
-            "bundle": pending.bundle.to_string(),
+            "bundle": pending.bundle.to_string(), "risks": Some(risks).filter(|all| !all.is_empty()),
             "approved_by": Some(&pending.approved_by).filter(|names| !names.is_empty()),
         });
         Ok(context.draft(Kind::PendingApproval).instance(pending.bundle).with_fields(data))

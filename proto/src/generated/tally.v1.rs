@@ -635,10 +635,87 @@ pub struct PendingRequest {
     /// The approvers who operate the requesting client and so are not eligible, with their keys.
     #[prost(message, repeated, tag = "40")]
     pub initiators: ::prost::alloc::vec::Vec<Approver>,
-    /// The facts that `summary` lacks under bundle editions 1 to 3, in lines of text. Approvers do not sign them. Only
+    /// The facts that `summary` lacks under an older bundle edition, in lines of text. Approvers do not sign them. Only
     /// GetSummary returns them, with `with_unsigned_facts`.
     #[prost(string, tag = "41")]
     pub unsigned_facts: ::prost::alloc::string::String,
+    /// Why the request waits, and what it is worth. Approvers do not sign this. It is returned with `unsigned_facts`.
+    #[prost(message, optional, tag = "42")]
+    pub reasons: ::core::option::Option<ApprovalReasons>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ApprovalReasons {
+    /// The rules that require the approvals.
+    #[prost(message, repeated, tag = "1")]
+    pub rules: ::prost::alloc::vec::Vec<ApprovalRule>,
+    /// Whether the client has asked for approval.
+    #[prost(bool, tag = "2")]
+    pub asked: bool,
+    /// The limits with `unless_approval_asked` that the request would exceed if it did not ask, as far as this node knows.
+    /// A limit that tenants share is left out.
+    #[prost(message, repeated, tag = "3")]
+    pub limits: ::prost::alloc::vec::Vec<PassedLimit>,
+    #[prost(message, repeated, tag = "4")]
+    pub risks: ::prost::alloc::vec::Vec<RiskVerdict>,
+    /// Absent if the bundle has no price for anything that the request moves.
+    #[prost(message, optional, tag = "5")]
+    pub value: ::core::option::Option<RequestValue>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ApprovalRule {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// Its `@description`.
+    #[prost(string, tag = "2")]
+    pub description: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "3")]
+    pub needed: ::prost::alloc::vec::Vec<GroupQuorum>,
+}
+/// Amounts are exact decimal numbers of `unit`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PassedLimit {
+    #[prost(string, tag = "1")]
+    pub limit: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub max: ::prost::alloc::string::String,
+    /// What other requests have used within the window.
+    #[prost(string, tag = "3")]
+    pub used: ::prost::alloc::string::String,
+    /// An asset or a currency. Empty if the limit counts operations.
+    #[prost(string, tag = "4")]
+    pub unit: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "5")]
+    pub window_ms: u64,
+}
+/// A risk provider's answer. Without a verdict and a score, the request has no valid attestation from that provider.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RiskVerdict {
+    #[prost(string, tag = "1")]
+    pub provider: ::prost::alloc::string::String,
+    #[prost(string, optional, tag = "2")]
+    pub verdict: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(uint32, optional, tag = "3")]
+    pub score: ::core::option::Option<u32>,
+    /// Whether the verdict is one of `tally risk-provider serve`.
+    #[prost(bool, tag = "4")]
+    pub built_in: bool,
+    /// Whether that provider finds the request unusual, or the answer rules out a permit that needs no approval.
+    #[prost(bool, tag = "5")]
+    pub flagged: bool,
+}
+/// The value of a request's payments and allowances, at the bundle's prices.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RequestValue {
+    #[prost(string, tag = "1")]
+    pub amount: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub currency: ::prost::alloc::string::String,
+    /// The date of the prices.
+    #[prost(uint64, tag = "3")]
+    pub as_of_ms: u64,
+    /// Whether the request moves more, whose amount or price is not known.
+    #[prost(bool, tag = "4")]
+    pub partial: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ApprovalNeed {
@@ -2409,6 +2486,10 @@ pub struct SearchRequestsRequest {
     pub page_size: u32,
     #[prost(string, tag = "4")]
     pub page_token: ::prost::alloc::string::String,
+    /// Applies the filter's times to the signature instead of the request, as reports do. Only signed requests then match.
+    /// A node that returns no `coverage` ignores this.
+    #[prost(bool, tag = "5")]
+    pub by_signature: bool,
     /// As in `ListRequestsRequest`.
     #[prost(string, repeated, tag = "20")]
     pub known_schemes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
@@ -2427,6 +2508,36 @@ pub struct SearchRequestsResponse {
     /// node's retention period, or may be missing because its machine is new or was restored. 0 if neither applies.
     #[prost(uint64, tag = "4")]
     pub complete_since_ms: u64,
+    /// What else the results may lack. Absent before version 0.5, and in a list without details.
+    #[prost(message, optional, tag = "5")]
+    pub coverage: ::core::option::Option<Coverage>,
+}
+/// What one node's audit log lacks. It also lacks what other nodes signed with their own HSMs, or while they could not
+/// reach this one. Complete figures need the logs of all signers.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Coverage {
+    #[prost(string, tag = "1")]
+    pub node: ::prost::alloc::string::String,
+    /// Whether the node is or was a witness. A witness sees only requests that need a limit or an approval.
+    #[prost(bool, tag = "2")]
+    pub witness: bool,
+    /// The periods within the query's in which the node may have missed requests because it was stopped, oldest first.
+    #[prost(message, repeated, tag = "3")]
+    pub downtimes: ::prost::alloc::vec::Vec<Downtime>,
+    /// The signers in the node's active bundle.
+    #[prost(string, repeated, tag = "4")]
+    pub signers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The node has dropped the single requests before this time. 0 if it has dropped none of the query's period.
+    #[prost(uint64, tag = "5")]
+    pub retained_from_ms: u64,
+}
+/// From the last request that a node logged before it stopped, until a minute after its next start.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Downtime {
+    #[prost(uint64, tag = "1")]
+    pub since_ms: u64,
+    #[prost(uint64, tag = "2")]
+    pub until_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FoundRequest {
@@ -2484,8 +2595,12 @@ pub struct ExportRequestsRequest {
     /// The `next_page_token` of the previous response. Empty for the first part.
     #[prost(string, tag = "4")]
     pub page_token: ::prost::alloc::string::String,
+    /// Exports only the requests of the kind `payment` that were signed within the filter's times. A node that returns no
+    /// `coverage` ignores this.
+    #[prost(bool, tag = "5")]
+    pub signed_payments: bool,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExportRequestsResponse {
     /// One part of the file, in UTF-8 and up to 16 MiB long. Concatenate the parts to get the file.
     #[prost(bytes = "vec", tag = "1")]
@@ -2499,6 +2614,8 @@ pub struct ExportRequestsResponse {
     /// As in SearchRequestsResponse.
     #[prost(uint64, tag = "4")]
     pub complete_since_ms: u64,
+    #[prost(message, optional, tag = "5")]
+    pub coverage: ::core::option::Option<Coverage>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetReportRequest {
@@ -2530,10 +2647,13 @@ pub struct GetReportResponse {
     /// period may lack requests.
     #[prost(uint64, tag = "5")]
     pub complete_since_ms: u64,
+    #[prost(message, optional, tag = "6")]
+    pub coverage: ::core::option::Option<Coverage>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReportTable {
-    /// "summary", "signatures", "payments", "refusals", "approvals", "limits", "rules", "keys", "backups" or "roots".
+    /// "summary", "signatures", "payments", "refusals", "approvals", "limits", "rules", "keys", "backups", "totals" or
+    /// "roots".
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]

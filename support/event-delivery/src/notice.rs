@@ -11,6 +11,7 @@ pub use chat::{ChatMessage, ChatService};
 
 use serde_json::Value;
 use tally_events::Kind;
+use tally_policy::RiskVerdict;
 
 /// Limits on the number of movements in a notice, the length of a payee's name, and the length of a line. They keep a
 /// notice below Slack's 3,000 characters per section, even if every character of the names is escaped.
@@ -18,8 +19,8 @@ const MOVEMENTS_SHOWN: usize = 5;
 const NAME_MAX_CHARS: usize = 40;
 const LINE_MAX_CHARS: usize = 260;
 
-/// Data fields omitted from a notice's field list: digests, and values that the start of the notice already covers.
-const OMITTED_FIELDS: [&str; 15] = [
+/// Data fields that a terminal line leaves out of its field list: digests, and values that it words differently.
+const OMITTED_FIELDS: [&str; 16] = [
     "tenant",
     "request",
     "intent",
@@ -35,11 +36,60 @@ const OMITTED_FIELDS: [&str; 15] = [
     "movements",
     "movement_count",
     "needs",
+    "risks",
 ];
 
-/// Fields that reveal amounts or rules. Chats have many readers, so these are included only if the operator enables
-/// them.
-const SENSITIVE_FIELDS: [&str; 5] = ["condition", "used", "max", "decimals", "transaction_id"];
+/// The fields that a chat notice shows. Chats have many readers, so a field that is not listed here stays out.
+const CHAT_FIELDS: &[&str] = &[
+    "accepted_at",
+    "asked_at",
+    "at",
+    "backing",
+    "backup_generation",
+    "by",
+    "cause",
+    "change",
+    "client",
+    "culprit",
+    "epoch",
+    "freeze",
+    "freezes",
+    "holders",
+    "imported",
+    "key",
+    "limit",
+    "missing",
+    "peer",
+    "person",
+    "processor",
+    "progress",
+    "purpose",
+    "reason",
+    "recipient",
+    "room_at",
+    "route",
+    "rule",
+    "scheme",
+    "scope",
+    "signatures",
+    "start",
+    "status",
+    "store_generation",
+    "tellers",
+    "threshold",
+    "tightens",
+    "used_percent",
+    "valid_until",
+    "version",
+    "window_seconds",
+];
+
+/// The fields that reveal amounts or rules. A chat notice shows them only if the operator enables details.
+const DETAIL_FIELDS: &[&str] =
+    &["amount", "condition", "currency", "decimals", "max", "refused", "rows", "sha256", "transaction_id", "used"];
+
+/// The most risk verdicts in a chat notice, which must stay within Slack's limit.
+const RISKS_SHOWN: usize = 2;
 
 const PHISHING_WARNING: &str =
     "This notice approves nothing. A genuine notice never has a link or asks you to sign in.";
@@ -50,13 +100,15 @@ pub fn line(event: &Value) -> String {
         .into_iter()
         .chain(movements(event))
         .chain(required_approvals(event))
-        .chain(fields(event, true));
+        .chain(warnings(event))
+        .chain(fields(event, |name| !OMITTED_FIELDS.contains(&name)));
     format!("{} {}", text(event, "/time"), parts.collect::<Vec<_>>().join("; "))
 }
 
 fn lines(event: &Value, include_details: bool) -> Vec<String> {
     let field = |name| text(event, name);
     let mut lines = vec![title(event)];
+    lines.extend(warnings(event).into_iter().take(RISKS_SHOWN));
     lines.extend(movements(event).into_iter().filter(|_| include_details));
     if kind(event) == Some(Kind::PendingApproval) {
         let client = field("/data/client");
@@ -77,13 +129,17 @@ fn lines(event: &Value, include_details: bool) -> Vec<String> {
         lines.extend(
             attestation_expiry.map(|end| format!("A risk provider's attestation for it expires sooner, at {end}.")),
         );
-        lines.push(format!("Review it with: tally approve {} --key YOUR_KEY_FILE", field("/data/request")));
+        let id = field("/data/request");
+        lines.push(format!(
+            "Review it on the console's Approvals screen, or with: tally approve {id} --key YOUR_KEY_FILE"
+        ));
         lines.push(PHISHING_WARNING.into());
     } else if kind(event).is_some_and(Kind::is_reminder) {
         lines.extend(reminder_lines(event));
     } else {
         lines.push(format!("{}, at {}", headline(event), field("/data/node")));
-        lines.extend(Some(fields(event, include_details).join("; ")).filter(|line| !line.is_empty()));
+        let is_shown = |name: &str| CHAT_FIELDS.contains(&name) || include_details && DETAIL_FIELDS.contains(&name);
+        lines.extend(Some(fields(event, is_shown).join("; ")).filter(|line| !line.is_empty()));
     }
     lines.iter().map(|line| line.chars().take(LINE_MAX_CHARS).collect()).collect()
 }
@@ -116,6 +172,7 @@ fn reminder_lines(event: &Value) -> [String; 3] {
 fn title(event: &Value) -> String {
     let has_payments = event.pointer("/data/movement_count").and_then(Value::as_u64).is_some_and(|count| count > 0);
     match kind(event) {
+        Some(Kind::PendingApproval) if !warnings(event).is_empty() => "A FLAGGED request needs your approval".into(),
         Some(Kind::PendingApproval) if has_payments => "A payment needs your approval".into(),
         Some(Kind::PendingApproval) => "A request needs your approval".into(),
         Some(Kind::BundleExpiring) => "Tigertally: the policy bundle expires soon".into(),
@@ -161,9 +218,14 @@ fn required_approvals(event: &Value) -> Option<String> {
     (!all.is_empty()).then(|| format!("needs {}", all.join(", and also ")))
 }
 
-fn fields(event: &Value, include_details: bool) -> Vec<String> {
-    let is_included =
-        |name: &str| !OMITTED_FIELDS.contains(&name) && (include_details || !SENSITIVE_FIELDS.contains(&name));
+/// A sentence for each risk verdict that flags the request.
+fn warnings(event: &Value) -> Vec<String> {
+    let all = event.pointer("/data/risks").and_then(Value::as_array).into_iter().flatten();
+    let risks = all.filter_map(|risk| serde_json::from_value::<RiskVerdict>(risk.clone()).ok());
+    risks.filter(|risk| risk.flagged).map(|risk| format!("FLAGGED: {}", risk.sentence())).collect()
+}
+
+fn fields(event: &Value, is_included: impl Fn(&str) -> bool) -> Vec<String> {
     let plain = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let data = event.get("data").and_then(Value::as_object).into_iter().flatten();
     let included =

@@ -37,8 +37,8 @@ fn sink_retries_back_off_to_hourly_and_stop_after_five_days() {
 #[test]
 fn the_longest_notice_fits_a_section_of_slack() {
     let movement = json!({ "asset": "USDC", "amount": "1", "to": "0x01", "payee": "&".repeat(300) });
-    let data =
-        json!({ "movements": vec![movement; 100], "movement_count": 10_000, "until": "2026-12-01T08:00:00.000Z" });
+    let risk = json!({ "provider": "p".repeat(300), "built_in": false, "flagged": true });
+    let data = json!({ "movements": vec![movement; 100], "movement_count": 10_000, "risks": vec![risk; 8], "until": "2026-12-01T08:00:00.000Z" });
     let event = json!({ "type": Kind::PendingApproval.type_name(), "data": data });
     let message = notice::ChatService::Slack.message(&[event], true).body;
     let text = message["blocks"][0]["text"]["text"].as_str().unwrap();
@@ -68,4 +68,27 @@ fn fifty_pending_payments_fit_the_rate_and_size_limits_of_teams() {
         assert!(cards.len() <= cards_max && cards.iter().all(|card| card.len() < 14_000), "{}", cards.len());
         assert!((0..50).all(|n| cards.concat().matches(&format!("approve {n:032}")).count() == 1));
     }
+}
+
+fn slack_text(kind: Kind, data: &serde_json::Value, include_details: bool) -> String {
+    let event = json!({ "type": kind.type_name(), "data": data });
+    notice::ChatService::Slack.message(&[event], include_details).body["blocks"][0]["text"]["text"].to_string()
+}
+
+#[test]
+fn a_chat_shows_only_listed_fields_and_amounts_only_with_details() {
+    let data = json!({ "status": 200, "amount": "4.50", "currency": "EUR", "later_field": "secret" });
+    let [plain, detailed] = [false, true].map(|details| slack_text(Kind::ForwardAnswered, &data, details));
+    assert!(plain.contains("status 200") && !plain.contains("4.50") && !plain.contains("EUR"), "{plain}");
+    assert!(detailed.contains("amount 4.50") && !detailed.contains("secret"), "{detailed}");
+}
+
+#[test]
+fn a_notice_marks_a_flagged_request_and_names_the_console_without_a_link() {
+    let risk =
+        |verdict, flagged| json!({ "provider": "behaviour", "verdict": verdict, "built_in": true, "flagged": flagged });
+    let flagged = slack_text(Kind::PendingApproval, &json!({ "risks": [risk("burst", true)] }), false);
+    assert!(flagged.contains("A FLAGGED request") && flagged.contains("far more than usual"), "{flagged}");
+    assert!(flagged.contains("console's Approvals screen") && !flagged.contains("http"), "{flagged}");
+    assert!(!slack_text(Kind::PendingApproval, &json!({ "risks": [risk("usual", false)] }), false).contains("FLAGGED"));
 }

@@ -3,9 +3,11 @@
 
 mod agree;
 mod approver;
+mod reasons;
 mod reject;
 mod show;
 
+pub use reasons::reason_lines;
 pub use show::{Approvals, decision_lines, pending_lines, unsigned_lines};
 
 use crate::input;

@@ -8,6 +8,7 @@ pub mod administration;
 mod asked;
 pub mod cancel;
 mod gossip;
+mod reasons;
 mod view;
 mod window;
 

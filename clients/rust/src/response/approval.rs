@@ -2,7 +2,7 @@
 //!
 //! Fields described as "empty in lists" are filled in only when a single request is fetched.
 
-use super::BadField;
+use super::{ApprovalReasons, BadField, approval_reasons};
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::{ApproverName, ClientId, Digest, KeyName, NodeName, RequestId, Tenant, UnixMillis};
 use tally_proto::v1;
@@ -59,9 +59,11 @@ pub struct PendingInfo {
 pub struct PendingDetails {
     /// The request, with the summary that approvers sign.
     pub request: PendingInfo,
-    /// The facts that the summary lacks under bundle editions 1 to 3, line by line. Approvers do not sign them. Nodes
+    /// The facts that the summary lacks under an older bundle edition, line by line. Approvers do not sign them. Nodes
     /// of version 0.3 and earlier report none.
     pub unsigned_facts: String,
+    /// Why the request waits, and what it is worth. Approvers do not sign this. Nodes before version 0.5 do not say.
+    pub reasons: Option<ApprovalReasons>,
 }
 
 /// A rule that permits the request once it has these approvals.
@@ -117,7 +119,8 @@ pub(crate) fn pending(p: Option<v1::PendingRequest>) -> Result<PendingInfo, BadF
 
 pub(crate) fn pending_details(mut p: Option<v1::PendingRequest>) -> Result<PendingDetails, BadField> {
     let unsigned_facts = p.as_mut().map(|p| std::mem::take(&mut p.unsigned_facts)).unwrap_or_default();
-    Ok(PendingDetails { request: pending(p)?, unsigned_facts })
+    let reasons = p.as_mut().and_then(|p| p.reasons.take()).map(approval_reasons::reasons);
+    Ok(PendingDetails { request: pending(p)?, unsigned_facts, reasons })
 }
 
 pub(crate) fn approvals(all: Vec<v1::PersonSaid>) -> Result<Vec<ApprovalInfo>, BadField> {

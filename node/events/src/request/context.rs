@@ -11,8 +11,9 @@ use serde_json::{Map, Value, json};
 use std::collections::HashMap;
 use std::sync::Arc;
 use tally_audit::event::{EventBody, IntentSender};
+use tally_domain::dsse::Envelope;
 use tally_domain::facts::Facts;
-use tally_domain::intent::Effect;
+use tally_domain::intent::{Effect, PAYLOAD_TYPE};
 use tally_domain::{Action, ContentKind, Digest, ExactReason, Intent, Refusal, RequestId, Tenant, UnixMillis};
 use tally_policy::{Bundle, Payout, payouts, side_effects, summary};
 use tally_tokenization::actions::CardAction;
@@ -70,9 +71,19 @@ struct LoggedIntent {
     index: u64,
     time: UnixMillis,
     intent: Intent,
+    envelope: Envelope,
     from: IntentSender,
     /// The bundle of the decision that follows it, if one does.
     bundle: Option<Digest>,
+}
+
+impl LoggedIntent {
+    /// Only the signature identifies a user, because a client can put any key ID beside its own.
+    fn person(&self, bundle: &Bundle) -> Option<String> {
+        let mut passkeys = bundle.console()?.passkeys.iter();
+        let signer = passkeys.find(|one| one.passkey.verify_sole(&self.envelope, PAYLOAD_TYPE).is_some())?;
+        Some(signer.user.to_string())
+    }
 }
 
 impl ContextCache {
@@ -159,7 +170,11 @@ impl RequestContext {
             details.payouts = payouts(&bundle, &received.intent.key, &facts);
             details.payouts.iter_mut().for_each(|payout| payout.to = account(&payout.to));
             details.side_effects = side_effects(&bundle, &received.intent.key, &received.intent.path, &facts);
+            details.risks = bundle.risk_verdicts(&received.intent);
             details.refine(&facts);
+        }
+        if matches!(received.intent.action, Action::Freeze | Action::Unfreeze | Action::VetoPolicy) {
+            details.person = log.bundle(received.bundle, received.time)?.and_then(|bundle| received.person(&bundle));
         }
         Ok(Some(details))
     }
@@ -201,7 +216,7 @@ fn find_intent(log: &impl Log, from: u64, digest: Digest) -> Result<Option<Logge
             Some(EventBody::Decided { intent_digest, bundle, .. }) if intent_digest == digest => Some(bundle),
             _ => None,
         };
-        return Ok(Some(LoggedIntent { index, time: entry.time, intent, from, bundle }));
+        return Ok(Some(LoggedIntent { index, time: entry.time, intent, envelope, from, bundle }));
     }
     Ok(None)
 }
@@ -250,7 +265,7 @@ fn mask_card_numbers(text: &str) -> String {
 }
 
 fn movement(payout: &Payout) -> Value {
-    let Payout { asset, amount, contract, item, units, to, payee } = payout;
+    let Payout { asset, amount, contract, item, units, to, payee, is_funding: _ } = payout;
     let to = account(to);
     Value::Object(members(json!({
         "asset": asset, "amount": amount, "contract": contract, "item": item, "units": units.to_string(), "to": to,
@@ -279,8 +294,9 @@ mod tests {
     #[test]
     fn card_number_used_as_a_payee_account_is_masked() {
         let to = |to: &str| {
-            let (asset, amount, contract, item, payee) = Default::default();
-            movement(&Payout { asset, amount, contract, item, units: 1.into(), to: to.into(), payee }).to_string()
+            let (asset, amount, contract, item, payee, is_funding) = Default::default();
+            movement(&Payout { asset, amount, contract, item, units: 1.into(), to: to.into(), payee, is_funding })
+                .to_string()
         };
         assert!(!to("other:CHASUS33/4242424242424242").contains("4242424242424242"));
         assert!(

@@ -4,7 +4,7 @@ use tally_domain::facts::Facts;
 use tally_domain::freeze::{FreezeSpec, UnfreezeSpec};
 use tally_domain::intent::Effect;
 use tally_domain::{Action, ExactNetwork, Intent, PayloadKind, Scope};
-use tally_policy::{Payout, SideEffects};
+use tally_policy::{Payout, RiskVerdict, SideEffects};
 use tally_tokenization::actions::CardAction;
 
 /// What a request is for.
@@ -86,6 +86,10 @@ pub struct RequestDetails {
     pub chain: String,
     /// Whether it concerns the whole cluster, so that the key in its intent is only a placeholder.
     pub is_for_cluster: bool,
+    /// What the risk providers said about it.
+    pub risks: Vec<RiskVerdict>,
+    /// For a freeze, an unfreeze or a veto: the console user whose passkey signed it, if one did.
+    pub person: Option<String>,
 }
 
 impl RequestDetails {

@@ -4,6 +4,7 @@
 //! bundle. In a view, `signers` is the key's threshold, `owner` is the home node if the key is an HSM key, and `said`
 //! lists the approvals and rejections.
 
+use super::reasons::{is_warning, reason_lines};
 use super::show::{summary_lines, unsigned_lines};
 use crate::every_node::Answer;
 use crate::output::field;
@@ -31,6 +32,8 @@ pub struct AgreedView {
     /// Each version of the facts that the summary lacks, with the nodes that report it. Nobody signs them and older
     /// nodes report none, so the nodes need not agree.
     unsigned: BTreeMap<String, Vec<String>>,
+    /// Why the request waits, with the warnings of every node, so that no single node can hide one.
+    reasons: Vec<String>,
 }
 
 impl AgreedView {
@@ -47,11 +50,13 @@ impl AgreedView {
     /// Returns the lines to display to the approver.
     pub fn lines(&self) -> Vec<String> {
         let mut lines = vec![field("request", self.request.request_id)];
+        lines.extend(self.reasons.iter().cloned());
         lines.extend(summary_lines(&self.request.summary));
         lines.extend(self.unsigned.iter().flat_map(|(facts, nodes)| unsigned_lines(facts, &nodes.join(", "))));
         if lines.len() > SCREEN_LINES {
             // Repeat the requester and the total, which have scrolled off the screen by the time of the prompt.
             lines.extend(self.request.summary.lines().take(2).map(|head| field("in short", head)));
+            lines.extend(self.reasons.iter().filter(|line| is_warning(line)).cloned());
         }
         lines.push(field("agreed by", self.nodes.join(", ")));
         lines.extend((!self.unavailable.is_empty()).then(|| field("not shown by", self.unavailable.join("; "))));
@@ -71,8 +76,15 @@ pub async fn agreed_view(client: &Client, id: RequestId) -> anyhow::Result<Agree
     for PendingDetails { request, unsigned_facts, .. } in responses.iter().flatten() {
         unsigned.entry(unsigned_facts.clone()).or_default().push(request.node.to_string());
     }
+
+    let of_nodes: Vec<_> =
+        responses.iter().flatten().filter_map(|one| one.reasons.as_ref()).map(reason_lines).collect();
+    let warnings: BTreeSet<_> = of_nodes.iter().flatten().filter(|line| is_warning(line)).collect();
+    let others = of_nodes.first().into_iter().flatten().filter(|line| !is_warning(line));
+    let reasons = warnings.into_iter().chain(others).cloned().collect();
+
     let views = responses.into_iter().map(|response| response.map(|details| details.request));
-    Ok(AgreedView { unsigned, ..agree(endpoints.into_iter().zip(views).collect())? })
+    Ok(AgreedView { unsigned, reasons, ..agree(endpoints.into_iter().zip(views).collect())? })
 }
 
 /// Requires identical responses from at least as many nodes as the key's signing threshold. For an HSM key, the home
@@ -142,6 +154,7 @@ fn agree(responses: Vec<NodeResponse>) -> anyhow::Result<AgreedView> {
         nodes,
         unavailable,
         unsigned: BTreeMap::new(),
+        reasons: Vec::new(),
     })
 }
 
@@ -171,6 +184,7 @@ pub fn distinct_views(answers: &[Answer<PendingInfo>], tenant: &Tenant, id: Requ
                 nodes: vec![shown.node.to_string()],
                 unavailable: Vec::new(),
                 unsigned: BTreeMap::new(),
+                reasons: Vec::new(),
             }),
         }
     }

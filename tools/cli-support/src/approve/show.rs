@@ -3,18 +3,22 @@
 //! A request `needs` one or more approval requirements to be met. Each requirement has alternative paths. A path is a
 //! rule that could permit the request, with the number of approvals still missing from each group.
 
+use super::reasons::{self, FLAGGED, is_flagged};
 use crate::clock::now;
 use crate::every_node::ask;
 use crate::formatting::{remaining_time, utc};
 use crate::output::{CommandOutput, Printer, field, merge};
 use serde_json::json;
 use std::collections::BTreeMap;
-use tally_client::{ApprovalInfo, Client, PathInfo, PendingDetails, PendingInfo};
+use tally_client::{ApprovalInfo, ApprovalReasons, Client, PathInfo, PendingDetails, PendingInfo};
 use tally_domain::{Digest, RequestId, UnixMillis};
 use tally_policy::summary_digest;
 
-/// The facts that the summary of each intent lacks.
-type UnsignedFacts = BTreeMap<Digest, String>;
+/// What approvers are told about an intent beside its summary.
+struct Unsigned {
+    facts: String,
+    reasons: Option<ApprovalReasons>,
+}
 
 /// The beginning of a payment file's headline.
 const PAYMENT_FILE: &str = "payment file";
@@ -35,7 +39,7 @@ impl Approvals {
 
         let mut listed = Vec::new();
         let mut omitted = 0;
-        let mut unsigned = UnsignedFacts::new();
+        let mut unsigned = BTreeMap::new();
         for views in views.values() {
             let Some(mut request) = most_open(views, now).cloned() else { continue };
             if !self.all && !is_pending(&request, now) {
@@ -48,7 +52,10 @@ impl Approvals {
             {
                 request.summary = details.request.summary;
                 request.approvers = details.request.approvers;
-                unsigned.insert(request.intent_digest, details.unsigned_facts);
+                unsigned.insert(
+                    request.intent_digest,
+                    Unsigned { facts: details.unsigned_facts, reasons: details.reasons },
+                );
             }
             listed.push(request);
         }
@@ -67,9 +74,18 @@ fn is_pending(p: &PendingInfo, now: UnixMillis) -> bool {
     ["waiting", "approved"].contains(&p.state.as_str()) && now < p.expires_at
 }
 
-fn listing(listed: &[PendingInfo], unsigned: &UnsignedFacts, omitted: usize, now: UnixMillis) -> CommandOutput {
-    let facts = |p: &PendingInfo| unsigned.get(&p.intent_digest).map_or("", String::as_str);
-    let row = |p: &PendingInfo| format!("{}  {}", line(p, now), gist(&p.summary, facts(p))).trim_end().to_owned();
+fn listing(
+    listed: &[PendingInfo],
+    unsigned: &BTreeMap<Digest, Unsigned>,
+    omitted: usize,
+    now: UnixMillis,
+) -> CommandOutput {
+    let facts = |p: &PendingInfo| unsigned.get(&p.intent_digest).map_or("", |unsigned| unsigned.facts.as_str());
+    let why = |p: &PendingInfo| unsigned.get(&p.intent_digest)?.reasons.as_ref();
+    let row = |p: &PendingInfo| {
+        let mark = if why(p).is_some_and(is_flagged) { format!("{FLAGGED}  ") } else { String::new() };
+        format!("{}  {mark}{}", line(p, now), gist(&p.summary, facts(p))).trim_end().to_owned()
+    };
     let mut lines: Vec<_> = listed.iter().map(row).collect();
     if lines.is_empty() {
         lines.push("no requests are pending approval".into());
@@ -78,7 +94,12 @@ fn listing(listed: &[PendingInfo], unsigned: &UnsignedFacts, omitted: usize, now
         lines.push(format!("{omitted} rejected, denied or expired: see them with --all"));
         lines.push("a denied request can still be signed if the policy changes, unless it is rejected".into());
     }
-    let requests: Vec<_> = listed.iter().map(|p| merge(json!(p), json!({ "unsigned_facts": facts(p) }))).collect();
+    let beside = |p: &PendingInfo| {
+        let flagged = why(p).map(is_flagged);
+        let reasons = why(p).map(reasons::to_json);
+        json!({ "unsigned_facts": facts(p), "flagged": flagged, "reasons": reasons })
+    };
+    let requests: Vec<_> = listed.iter().map(|p| merge(json!(p), beside(p))).collect();
     CommandOutput::success(lines.join("\n"), json!({ "requests": requests, "left_out": omitted }))
 }
 
@@ -344,8 +365,7 @@ mod tests {
     #[test]
     fn list_reports_number_of_omitted_entries() {
         let now = UnixMillis(0);
-        let text =
-            |listed: &[PendingInfo], omitted| format!("{:?}", listing(listed, &UnsignedFacts::new(), omitted, now));
+        let text = |listed: &[PendingInfo], omitted| format!("{:?}", listing(listed, &BTreeMap::new(), omitted, now));
         assert!(text(&[], 0).contains("no requests are pending approval") && !text(&[], 0).contains("--all"));
         assert!(text(&[], 2).contains("2 rejected, denied or expired: see them with --all"));
         assert!(text(&[request("waiting", 1)], 0).contains("pay bob"));

@@ -66,7 +66,7 @@ pub async fn requests(
         page_token,
         known_schemes: std::mem::take(&mut params.known_schemes),
     };
-    if params.filter.as_ref().is_none_or(|filter| *filter == v1::RequestFilter::default()) {
+    if !params.by_signature && params.filter.as_ref().is_none_or(|filter| *filter == v1::RequestFilter::default()) {
         return plain_list(node, client, &list).await;
     }
     params.page_size = page_size(&list);
@@ -76,6 +76,7 @@ pub async fn requests(
     let mut response = v1::SearchRequestsResponse {
         behind_leaves: result.unindexed_entries,
         complete_since_ms: result.complete_since_ms,
+        coverage: Some(result.coverage.0),
         ..Default::default()
     };
     let is_full = result.found.len() == size;
@@ -119,6 +120,7 @@ async fn plain_list(
         Ok(result) => {
             response.behind_leaves = result.unindexed_entries;
             response.complete_since_ms = result.complete_since_ms.max(log.complete_since_ms(None));
+            response.coverage = Some(result.coverage.0);
             details.extend(result.found.into_iter().take(requests.len()).map(|one| (one.id.to_vec(), one)));
         }
         Err(refusal) => {

@@ -12,6 +12,7 @@ use std::time::Duration;
 use tally_audit::checkpoint::{self, origin};
 use tally_channel::search::{Checkpoint, GetLogState, INDEX_FILE, LogState, ReadIndexPage};
 use tally_domain::quorum::sync_sources;
+use tally_domain::roster::{NodeRole, Roster};
 use tally_domain::{Reason, Refusal};
 use tally_events::{Filter, IndexPage, Reader};
 
@@ -55,6 +56,7 @@ pub fn log_state(node: &Node) -> Result<LogState, Refusal> {
     let roster = bundle.roster();
     let mut later_machines = roster.nodes.iter().filter(|one| roster.history().any(|past| !past.has_machine(one)));
     let restored_at = node.fences.restored_at();
+    let is_witness_in = |roster: &Roster| roster.node(node.name()).is_some_and(|own| own.role == NodeRole::Witness);
     Ok(LogState {
         end: node.events.sinks().outbox.log_end()?,
         retained_from: node.audit_log.retained_from()?,
@@ -62,6 +64,9 @@ pub fn log_state(node: &Node) -> Result<LogState, Refusal> {
         is_new_or_restored: restored_at.is_some() || later_machines.clone().any(|one| one.name == *node.name()),
         // Only in a rebuild does a machine enter the roster without a state sync.
         is_rebuilt: later_machines.any(|one| sync_sources(roster, &one.name).is_none()),
+        node: node.name().clone(),
+        is_witness: roster.history().any(is_witness_in),
+        signers: roster.signers().map(|signer| signer.name.clone()).collect(),
         catch_up: timings().index_catch_up,
     })
 }

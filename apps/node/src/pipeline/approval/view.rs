@@ -27,7 +27,7 @@ pub async fn view(ctx: &Arc<Pipeline>, row: &PendingApprovalRow) -> Result<v1::P
     view_with(ctx, row, &approvals).await
 }
 
-/// Like [`view`], with the facts that the summary of an older edition lacks.
+/// Like [`view`], with why the request waits, and the facts that the summary of an older edition lacks.
 ///
 /// # Errors
 /// As [`view`].
@@ -37,7 +37,8 @@ pub async fn view_for_approver(ctx: &Arc<Pipeline>, row: &PendingApprovalRow) ->
         let decoded = decode_row(ctx, row).await?;
         let unsigned_facts =
             decoded.policy_query().unsigned_facts(&ctx.bundle(), |edition| decoded.facts_under(edition));
-        Ok(v1::PendingRequest { unsigned_facts, ..pending_to_proto(ctx, row, &decoded, &approvals) })
+        let reasons = Some(super::reasons::of(ctx, &decoded));
+        Ok(v1::PendingRequest { unsigned_facts, reasons, ..pending_to_proto(ctx, row, &decoded, &approvals) })
     };
     offload_for_row(ctx, row, encode).await
 }
@@ -273,6 +274,7 @@ fn pending_to_proto(
         room_at_ms: blocker.available_at.map_or(0, |at| at.0),
         initiators: bundle.operators(&intent.client).iter().map(|(name, keys)| approver(name, keys)).collect(),
         unsigned_facts: String::new(),
+        reasons: None,
     }
 }
 
@@ -285,7 +287,7 @@ fn path(path: &ApprovalPath) -> v1::ApprovalPath {
     v1::ApprovalPath { rule: path.rule.clone(), needed: quorums(&path.needed), missing: quorums(&path.missing) }
 }
 
-fn quorum(quorum: &Quorum) -> v1::GroupQuorum {
+pub(super) fn quorum(quorum: &Quorum) -> v1::GroupQuorum {
     v1::GroupQuorum { group: quorum.group.clone(), persons: u32::try_from(quorum.needed).unwrap_or(u32::MAX) }
 }
 
