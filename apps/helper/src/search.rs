@@ -5,8 +5,6 @@
 
 mod grpc;
 
-pub use tally_channel::search::QueryResult;
-
 use crate::bundles::Bundles;
 use crate::clock::now;
 use crate::process::Process;
@@ -18,7 +16,10 @@ use std::time::{Duration, Instant};
 use tally_channel::Channel;
 use tally_channel::search::{Checkpoint, GetLogState, INDEX_FILE, LogState, ReadIndexPage};
 use tally_domain::{Digest, Reason, Refusal, UnixMillis};
-use tally_search_index::{ActivityError, Gap, Index, KeyRows, Language, LogRoot, Period, Report, Scope};
+use tally_search_index::{
+    ActivityError, Coverage, Filter, Gap, Index, KeyRows, Language, LogRoot, Period, Presentation, PriceList, Report,
+    Scope,
+};
 use tokio::sync::Semaphore;
 
 /// How long the index follows the log after a query. It spans a weekend, for users who search every working day.
@@ -55,11 +56,16 @@ pub fn register(process: &Process, bundles: &Arc<Bundles>) -> Arc<Search> {
     search
 }
 
-/// How complete the index is when a query runs.
-struct Progress {
-    unindexed_entries: u64,
-    /// The time until which the log may lack requests, because this machine is new or was restored.
-    missing_until: Option<UnixMillis>,
+/// The result of a query.
+pub struct QueryResult<T> {
+    /// The answer.
+    pub found: T,
+    /// The number of audit log entries not yet indexed.
+    pub unindexed_entries: u64,
+    /// See [`LogState::complete_since_ms`].
+    pub complete_since_ms: u64,
+    /// What the log lacks, in any period.
+    pub coverage: Coverage,
 }
 
 /// Updates the index as far as time allows, then runs the query.
@@ -70,10 +76,8 @@ pub async fn query<T: Send + 'static>(
     search: &Arc<Search>,
     run_query: impl FnOnce(&Index, u64) -> Result<T, ActivityError> + Send + 'static,
 ) -> Result<QueryResult<T>, Refusal> {
-    run_blocking(search, |search, time_limit| {
-        catch_up(search, time_limit, |index, progress| run_query(index, progress.unindexed_entries))
-    })
-    .await
+    run_blocking(search, |search, time_limit| catch_up(search, time_limit, |index, behind, _| run_query(index, behind)))
+        .await
 }
 
 /// Runs a query's work, and passes it the time that it may spend on indexing.
@@ -121,7 +125,7 @@ fn read_log_state(search: &Search, index: &mut Index) -> Result<LogState, Activi
 fn catch_up<T>(
     search: &Search,
     time_limit: Duration,
-    run_query: impl FnOnce(&Index, Progress) -> Result<T, ActivityError>,
+    run_query: impl FnOnce(&Index, u64, &Coverage) -> Result<T, ActivityError>,
 ) -> Result<QueryResult<T>, ActivityError> {
     let until = Instant::now() + time_limit;
     with_index(search, |index| {
@@ -140,10 +144,17 @@ fn catch_up<T>(
                 // The entry with which this machine joined may be among the unindexed ones.
                 let may_join_later = log.is_new_or_restored && unindexed_entries > 0;
                 let joined_at = index.joined_at(log.is_rebuilt)?.or_else(|| may_join_later.then(now));
-                let missing_until = log.missing_until.max(joined_at);
-                let found = run_query(index, Progress { unindexed_entries, missing_until })?;
+                let coverage = Coverage {
+                    node: log.node.to_string(),
+                    witness: log.is_witness,
+                    downtimes: index.downtimes()?,
+                    missing_until: log.missing_until.max(joined_at).map(|time| time.0),
+                    retained_from: log.retained_from.map(|(_, time)| time.0),
+                    signers: log.signers.iter().map(ToString::to_string).collect(),
+                };
+                let found = run_query(index, unindexed_entries, &coverage)?;
                 let complete_since_ms = log.complete_since_ms(joined_at);
-                return Ok(QueryResult { found, unindexed_entries, complete_since_ms });
+                return Ok(QueryResult { found, unindexed_entries, complete_since_ms, coverage });
             }
             log = read_log_state(search, index)?;
         }
@@ -212,7 +223,7 @@ fn maintain_once(search: &Search) -> Result<bool, ActivityError> {
         return Ok(true);
     }
     let began = Instant::now();
-    catch_up(search, WORK_SLICE, |_, _| Ok(()))?;
+    catch_up(search, WORK_SLICE, |_, _, _| Ok(()))?;
     Ok(began.elapsed() >= WORK_SLICE || fill_gaps(search, Index::gaps, WORK_SLICE)?)
 }
 
@@ -232,20 +243,40 @@ pub async fn report(
         return Err(Refusal::new(Reason::ParameterRange).with("detail", "the period must begin before it ends"));
     }
     let root = LogRoot { node, size, root: Digest(root), checkpoint: note };
+    let prices = search.bundles.active().await?.prices().map(PriceList::from);
     run_blocking(search, move |search, time_limit| {
         fill_gaps(search, |index| gaps_since(index, period.since), time_limit)?;
         let mut remaining = 0;
-        let result = catch_up(search, time_limit, |index, Progress { unindexed_entries, missing_until }| {
+        let result = catch_up(search, time_limit, |index, unindexed_entries, coverage| {
             // An empty gap still has the entry before it to check.
             let in_gaps = gaps_since(index, period.since)?.into_iter().map(|gap| gap.entries.count().max(1) as u64);
             remaining = unindexed_entries + in_gaps.sum::<u64>();
             if remaining > 0 {
                 return Ok(None);
             }
-            let report = index.report(&scope, period, &root, language, key_rows)?;
-            Ok(Some(report.with_missing_until(missing_until)))
+            let presentation = Presentation { language, prices, coverage: coverage.clone() };
+            index.report(&scope, period, &root, &presentation, key_rows).map(Some)
         })?;
         Ok(QueryResult { unindexed_entries: remaining, ..result })
     })
     .await
+}
+
+/// Returns one part of a CSV file, and the cursor for the next. Both are empty while the index lags.
+///
+/// # Errors
+/// As [`query`].
+pub async fn csv(
+    search: &Arc<Search>,
+    scope: Scope,
+    filter: Filter,
+    after: String,
+    language: Language,
+) -> Result<QueryResult<(String, String)>, Refusal> {
+    let prices = search.bundles.active().await?.prices().map(PriceList::from);
+    let part = move |index: &Index, behind: u64, coverage: &Coverage| match behind {
+        0 => index.csv(&scope, &filter, &after, &Presentation { language, prices, coverage: coverage.clone() }),
+        _ => Ok(Default::default()),
+    };
+    run_blocking(search, |search, time_limit| catch_up(search, time_limit, part)).await
 }

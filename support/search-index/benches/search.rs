@@ -10,7 +10,7 @@ use std::time::Instant;
 use synthetic::{DAY_MS, DAYS};
 use tally_domain::{Digest, UnixMillis};
 use tally_policy::{UserAccess, View};
-use tally_search_index::{Filter, Index, KeyRows, Language, LogRoot, Period, Scope};
+use tally_search_index::{Filter, Index, KeyRows, LogRoot, Period, Scope};
 
 const REQUESTS: u64 = 1_000_000;
 const RUNS: usize = 5;
@@ -68,7 +68,7 @@ fn main() {
         ("with every key", Scope::All, KeyRows::All),
     ] {
         timed(&format!("a report of 30 days {name} (rows)"), || {
-            let report = index.report(&scope, month, &root, Language::English, key_rows).unwrap();
+            let report = index.report(&scope, month, &root, &Default::default(), key_rows).unwrap();
             report.tables.iter().map(|table| table.rows.len()).sum()
         });
     }

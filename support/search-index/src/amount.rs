@@ -10,6 +10,13 @@ use tally_domain::decimal;
 const WHOLE_DIGITS: usize = 99;
 const FRACTION_DIGITS: usize = 78;
 
+/// The most decimal places of a price in `prices.toml`.
+const PRICE_DECIMALS: usize = 18;
+
+fn power_of_ten(exponent: usize) -> U768 {
+    U768::from(10_u8).pow(U768::from(exponent))
+}
+
 /// The digits before and after the point, without leading and trailing zeros.
 fn parts(text: &str) -> Option<(&str, &str)> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
@@ -19,13 +26,18 @@ fn parts(text: &str) -> Option<(&str, &str)> {
         .filter(|(whole, fraction)| is_number && whole.len() <= WHOLE_DIGITS && fraction.len() <= FRACTION_DIGITS)
 }
 
+/// Whether a decimal amount is above zero.
+pub(crate) fn is_positive(text: &str) -> bool {
+    text.contains(|digit| ('1'..='9').contains(&digit))
+}
+
 /// Encodes a decimal amount so that lexicographic order equals numeric order. Returns `None` for an invalid amount.
 pub(crate) fn sortable(text: &str) -> Option<String> {
     parts(text).map(|(whole, fraction)| format!("{:02}{whole}{fraction}", whole.len()))
 }
 
 /// A sum in units of the last decimal place. Its 177 digits need 588 bits.
-#[derive(Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Sum(U768);
 
 impl FromSql for Sum {
@@ -62,9 +74,20 @@ impl Sum {
         Ok(())
     }
 
+    /// The value at a decimal price. `None` if that is no price, or if the product is too large.
+    pub(crate) fn times(self, price: &str) -> Option<Self> {
+        let (whole, fraction) = parts(price)?;
+        let units = decimal::parse_units::<U768>(whole, fraction, PRICE_DECIMALS)?;
+        Some(Self(self.0.checked_mul(units)?.div_ceil(power_of_ten(PRICE_DECIMALS))))
+    }
+
+    /// Rounds up, as limits do.
+    pub(crate) fn rounded(self, decimals: usize) -> String {
+        decimal::format_fixed(self.0.div_ceil(power_of_ten(FRACTION_DIGITS.saturating_sub(decimals))), decimals)
+    }
+
     pub(crate) fn text(&self) -> String {
-        static MODULUS: LazyLock<U768> =
-            LazyLock::new(|| U768::from(10_u8).pow(U768::from(WHOLE_DIGITS + FRACTION_DIGITS)));
+        static MODULUS: LazyLock<U768> = LazyLock::new(|| power_of_ten(WHOLE_DIGITS + FRACTION_DIGITS));
         decimal::format_trimmed(self.0 % *MODULUS, FRACTION_DIGITS)
     }
 }

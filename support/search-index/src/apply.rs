@@ -3,13 +3,14 @@
 use crate::amount::sortable;
 use crate::error::ActivityError;
 use crate::event::IndexEvent;
-use crate::particulars::{Flow, Particulars, amount, asset};
+use crate::particulars::{Flow, Particulars, amount, asset, movements};
 use crate::schema::REQUEST_TABLES;
 use crate::state::{State, Transition};
 use crate::totals::{self, Events, Sign};
-use crate::{class, coverage, forwards, outflow, retention};
+use crate::{class, coverage, forwards, ledger, retention};
 use rusqlite::types::Null;
 use rusqlite::{Connection, OptionalExtension as _, params};
+use std::collections::BTreeMap;
 use tally_domain::facts::Amount;
 use tally_domain::{ActionKind, Reason};
 use tally_events::{Kind, RequestDetails};
@@ -42,12 +43,16 @@ pub(crate) fn apply(
     let time = event.time.0.cast_signed();
     let kind = stored_kind(c, event)?;
     let mut insert = c.prepare_cached("INSERT INTO event VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)")?;
-    if seq.is_some() {
+    if let Some(seq) = seq {
         let inserted = Events::One(insert.insert(params![entry, time, kind, seq, Null, Null, actor, detail])?);
         totals::count_events(c, inserted, Sign::Plus)?;
-        if event.kind == Kind::Signed {
-            totals::count_payments(c, inserted, Sign::Plus)?;
+        if matches!(event.kind, Kind::Signed | Kind::Reported) {
+            ledger::update(c, seq)?;
         }
+    }
+    if matches!(event.kind, Kind::Frozen | Kind::Unfrozen | Kind::BundleVetoed) {
+        let mut update = c.prepare_cached("UPDATE requester SET leaf = ?2 WHERE intent = ?1 AND leaf IS NULL")?;
+        update.execute(params![event.text("intent"), entry])?;
     }
     // Reports list the events without a request, which retention keeps. An export of cards belongs on that list too.
     if seq.is_none() || family == "export" {
@@ -87,7 +92,7 @@ fn find_or_insert_request(
         Some((seq, existing, _)) if existing == intent => return Ok(Some(seq)),
         // This is the only error that leaves a request ID free for reuse.
         Some((seq, _, reason)) if reason == Reason::ValidityTooLong.as_str() => {
-            totals::count_request(c, seq, Sign::Minus)?;
+            totals::count_events(c, Events::OfRequest(seq), Sign::Minus)?;
             for table in REQUEST_TABLES {
                 c.execute(&format!("DELETE FROM {table} WHERE seq = ?1"), [seq])?;
             }
@@ -115,33 +120,33 @@ fn insert_request(c: &Connection, seq: i64, event: &IndexEvent, details: &Reques
     let [tenant, key, id, intent, client, action] =
         ["tenant", "key", "request", "intent", "client", "action"].map(|field| event.text(field));
     let particulars = Particulars::new(event, details)?;
-    let flows = [
-        (Flow::Out, payouts),
-        (Flow::Internal, &side_effects.consolidations),
-        (Flow::Allowance, &side_effects.allowances),
-    ];
     let mut amounts = Vec::from_iter(sortable(event.text("amount")));
-    for (flow, list) in flows {
-        for (place, payout) in (0..).zip(list) {
-            amounts.extend(insert_movement(c, seq, flow, place, payout)?);
-        }
+    let mut counts = BTreeMap::<Flow, u32>::new();
+    for (flow, payout) in movements(details) {
+        let place = counts.entry(flow).or_default();
+        let sortable = insert_movement(c, seq, flow, *place, payout)?;
+        amounts.extend(sortable.filter(|_| flow != Flow::Uncounted));
+        *place += 1;
     }
-    let movements = || flows.iter().flat_map(|(_, list)| list.iter());
+
+    let listed = || movements(details).filter(|(flow, _)| *flow != Flow::Uncounted).map(|(_, payout)| payout);
     let currency = Some(event.text("currency")).filter(|code| !code.is_empty());
-    let assets = movements().filter_map(|payout| payout.asset.as_deref()).chain(currency).collect();
-    let payees = movements().map(|payout| format!("{} {}\n", payout.to, payout.payee.as_deref().unwrap_or_default()));
-    c.prepare_cached("INSERT INTO request VALUES (?1, ?2, ?3, ?4, ?5, ?6, '', ?7, ?8, ?9, ?10)")?.execute(params![
-        seq,
-        class::of_new_request(c, [tenant, key], &particulars, &assets)?,
-        event.time.0.cast_signed(),
-        tenant,
-        key,
-        State::Submitted.as_str(),
-        amounts.iter().min(),
-        amounts.iter().max(),
-        note.to_lowercase(),
-        payees.collect::<String>().to_lowercase(),
-    ])?;
+    let assets = listed().filter_map(|payout| payout.asset.as_deref()).chain(currency).collect();
+    let payees = listed().map(|payout| format!("{} {}\n", payout.to, payout.payee.as_deref().unwrap_or_default()));
+    c.prepare_cached("INSERT INTO request VALUES (?1, ?2, ?3, ?4, ?5, ?6, '', ?7, ?8, ?9, ?10, NULL)")?.execute(
+        params![
+            seq,
+            class::of_new_request(c, [tenant, key], &particulars, &assets)?,
+            event.time.0.cast_signed(),
+            tenant,
+            key,
+            State::Submitted.as_str(),
+            amounts.iter().min(),
+            amounts.iter().max(),
+            note.to_lowercase(),
+            payees.collect::<String>().to_lowercase(),
+        ],
+    )?;
     let sql = "INSERT INTO detail
                    (seq, tenant, id, intent, client, action, note, summary, payments, particulars, subject, exclusion)
                VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12)";
@@ -159,6 +164,12 @@ fn insert_request(c: &Connection, seq: i64, event: &IndexEvent, details: &Reques
         [event.text("route"), event.text("recipient")].concat(),
         side_effects.exclusion,
     ])?;
+
+    if matches!(ActionKind::parse(action), Some(ActionKind::Freeze | ActionKind::Unfreeze | ActionKind::VetoPolicy)) {
+        let who = details.person.as_ref().map_or_else(|| client.to_owned(), |person| format!("{person} ({client})"));
+        let mut insert = c.prepare_cached("INSERT OR IGNORE INTO requester VALUES (?1, ?2, ?3, ?4, NULL)")?;
+        insert.execute([intent, tenant, key, &who])?;
+    }
     Ok(())
 }
 
@@ -198,12 +209,13 @@ fn update_state(c: &Connection, seq: i64, event: &IndexEvent) -> Result<(), Acti
     for group in &transition.groups {
         if !groups.contains(&format!(",{group},")) {
             groups.extend([",", group, ","]);
-            totals::count_request(c, seq, Sign::Minus)?;
+            totals::count_events(c, Events::OfRequest(seq), Sign::Minus)?;
             class::set_groups(c, seq, &groups)?;
-            totals::count_request(c, seq, Sign::Plus)?;
+            totals::count_events(c, Events::OfRequest(seq), Sign::Plus)?;
         }
     }
-    set_state(c, seq, old_state, transition.state)?;
+    c.prepare_cached("UPDATE request SET state = ?2 WHERE seq = ?1")?
+        .execute(params![seq, transition.state.as_str()])?;
     // A transaction ID that the node computed from the signed transaction overrides any that a client reports.
     let sql = "UPDATE detail SET rule = iif(?2 = '', rule, ?2), reason = ?3, reported = ?5, condition = ?6,
                reported_by = ?7, transaction_id = coalesce(
@@ -219,27 +231,5 @@ fn update_state(c: &Connection, seq: i64, event: &IndexEvent) -> Result<(), Acti
         event.text("condition"),
         if event.kind == Kind::Reported { event.text("by") } else { "" },
     ])?;
-    if matches!(event.kind, Kind::Signed | Kind::Reported) {
-        outflow::update(c, seq, transition.state, event.time)?;
-    }
-    if transition.state == State::Signed {
-        let sql = "INSERT OR IGNORE INTO paid
-                   SELECT tenant, key, likeness, address FROM request JOIN payment USING (seq)
-                   WHERE seq = ?1 AND flow = 'out'";
-        c.prepare_cached(sql)?.execute([seq])?;
-    }
-    Ok(())
-}
-
-/// The payments of a signed request move to the total of its new state.
-fn set_state(c: &Connection, seq: i64, old: State, new: State) -> Result<(), ActivityError> {
-    let has_totals = old != new && old.finality() >= State::Signed.finality();
-    if has_totals {
-        totals::count_payments(c, Events::OfRequest(seq), Sign::Minus)?;
-    }
-    c.prepare_cached("UPDATE request SET state = ?2 WHERE seq = ?1")?.execute(params![seq, new.as_str()])?;
-    if has_totals {
-        totals::count_payments(c, Events::OfRequest(seq), Sign::Plus)?;
-    }
     Ok(())
 }

@@ -104,8 +104,12 @@ impl Conditions {
         if filter.since.zip(filter.until).is_some_and(|(since, until)| since >= until) {
             return Err(ActivityError::Filter { field: "until", expected: "later than `since`" });
         }
-        for (sql, time) in [("time >= $", filter.since), ("time < $", filter.until)] {
-            time.into_iter().for_each(|time| self.add(sql, i64::try_from(time).unwrap_or(i64::MAX)));
+        let column = if filter.by_signature { "signed" } else { "time" };
+        self.clauses.extend(filter.by_signature.then(|| "signed IS NOT NULL".into()));
+        for (operator, time) in [(">=", filter.since), ("<", filter.until)] {
+            if let Some(time) = time {
+                self.add(&format!("{column} {operator} $"), i64::try_from(time).unwrap_or(i64::MAX));
+            }
         }
         match filter.state.as_str() {
             "" => {}
@@ -149,7 +153,8 @@ impl Conditions {
         let most = self.bind(most);
         self.clauses.push(format!(
             "high >= {least} AND low <= {most} AND (low = high OR EXISTS
-                 (SELECT 1 FROM payment WHERE payment.seq = request.seq AND sortable BETWEEN {least} AND {most}))"
+                 (SELECT 1 FROM payment WHERE payment.seq = request.seq AND flow <> 'uncounted'
+                  AND sortable BETWEEN {least} AND {most}))"
         ));
         Ok(())
     }

@@ -1,5 +1,8 @@
 //! Labels for reports and CSV files, in English and Simplified Chinese.
 
+use crate::report::money;
+use crate::{coverage, csv, merge};
+
 /// A language.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Deserialize)]
 pub enum Language {
@@ -51,10 +54,33 @@ const CHINESE: &[(&str, &str)] = &[
         "Older requests are counted from daily totals, in whole days. Single requests are kept from (UTC):",
         "较早的请求按整日汇总计入。保留单个请求的起始时间（UTC）：",
     ),
+    (coverage::JOINED, "此机器是新机器或曾被恢复，可能缺少部分请求。报告仅自以下时间起完整（UTC）："),
+    (coverage::WITNESS, "此节点是（或曾是）见证节点，可能缺少部分请求：见证节点只能看到涉及限额或审批的请求。"),
+    (coverage::DOWN, "此节点曾在以下时段内停机，可能缺少部分请求（UTC）："),
     (
-        "This machine is new or was restored, and may lack requests. The report is complete only from (UTC):",
-        "此机器是新机器或曾被恢复，可能缺少部分请求。报告仅自以下时间起完整（UTC）：",
+        coverage::ONE_LOG,
+        "这只是一个节点的日志，不含其他节点用自有 HSM 签名的请求，也不含它们连不上此节点期间签名的请求。如需完整数据，请使用包含所有签名节点地址的配置运行 `tally report`。",
     ),
+    (csv::DROPPED, "节点已删除以下时间之前的请求（UTC）："),
+    (merge::MERGED_FROM, "付款数据合并自以下节点的日志："),
+    (merge::UNREAD, "无法读取以下签名节点的日志，因此可能缺少部分付款："),
+    (merge::PARTIAL, "以下日志仅自较晚的时间起完整，因此可能缺少部分付款（UTC）："),
+    (merge::OTHER_TABLES, "只有付款和合计经过合并，其他表格均来自单个节点的日志。"),
+    (
+        money::WHAT_COUNTS,
+        "注资转入密钥自己的充值地址，再次付出后才计为转出；客户可能已因此入账。不计入失败或被替换的付款、手续费、归集、授权、银行卡付款和无法解析的内容。",
+    ),
+    (money::FEE_INCREASES, "提高手续费的付款只计一次，其余版本的状态为“已被替换”。注资见合计表。"),
+    (money::PRICES_OF, "价值按策略中的价格计算，价格日期为"),
+    (money::UNPRICED, "合计不含没有价格的资产。"),
+    ("Outflow and funding", "转出与注资"),
+    ("Outflow", "转出"),
+    ("Funding", "注资"),
+    ("Value of outflow", "转出价值"),
+    ("Value of funding", "注资价值"),
+    ("Currency", "币种"),
+    ("all assets", "所有资产"),
+    ("replaced", "已被替换"),
     ("FIRST.bundle", "FIRST.bundle"),
     ("all keys", "所有密钥"),
     (
@@ -84,6 +110,20 @@ const CHINESE: &[(&str, &str)] = &[
     ("Fee asset", "手续费资产"),
     ("Internal amount", "内部划转金额"),
     ("Replaced", "已被替换"),
+    ("Signed at (UTC)", "签名时间（UTC）"),
+    ("Funding amount", "注资金额"),
+    ("Allowance", "授权额度"),
+    ("Card amount", "银行卡金额"),
+    ("Value", "价值"),
+    ("Funding value", "注资价值"),
+    ("Price", "价格"),
+    ("Price currency", "计价币种"),
+    ("Price date", "价格日期"),
+    ("Risk verdict", "风控结论"),
+    ("Nonce or coin", "nonce 或输入"),
+    ("May lack", "可能缺少"),
+    ("unlimited", "不限额"),
+    ("no verdict", "无结论"),
     ("yes", "是"),
     ("test network", "测试网"),
     ("payment", "付款"),

@@ -1,21 +1,17 @@
 //! Outflow: the amounts that signed requests pay to others, per asset and time.
 //!
-//! `outflow` holds running sums per quarter of an hour, for each key and (with an empty key) for each tenant. A payment
-//! belongs to the time of its signature.
-//!
-//! `spend` has a row for each signed request. Its *slot* is the nonce or coin that the transaction uses up. Only one
-//! transaction of a slot can execute, so a fee increase must not count again. A request counts if it is reported as
-//! final. In a slot without such a request, the newest one counts that pays something and is not reported as failed.
-//!
-//! Both tables outlive the requests that retention deletes, for as long as a query can reach them.
+//! `outflow` holds running sums per quarter of an hour, for each key and (with an empty key) for each tenant. Funding a
+//! deposit address is summed apart, because that money leaves the key only with a later payment. The sums outlive the
+//! requests that retention deletes, for as long as a query can reach them.
 
-use crate::amount::Sum;
+use crate::amount::{Sum, is_positive};
 use crate::error::ActivityError;
 use crate::index::Index;
-use crate::particulars::{Flow, Particulars, Total};
+use crate::ledger::{Booking, Spend};
+use crate::particulars::{Flow, Total};
 use crate::search::Scope;
 use crate::state::State;
-use crate::totals::DAY_MS;
+use crate::totals::{DAY_MS, Sign};
 use rusqlite::{Connection, OptionalExtension as _, params};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,7 +29,7 @@ const SPAN_MAX_MS: u64 = (BUCKETS_MAX as u64 + 1) * DAY_MS;
 /// The outflow in a period.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Outflow {
-    /// One series for each chain and asset that has any outflow.
+    /// One series for each chain and asset that has any outflow or funding.
     pub series: Vec<Series>,
     /// Set if payments before this time may be missing, because archived log entries have not been indexed yet.
     pub incomplete_before: Option<u64>,
@@ -46,7 +42,7 @@ pub struct Series {
     pub chain: String,
     /// The asset's symbol.
     pub asset: String,
-    /// The buckets that have payments, oldest first.
+    /// The buckets that have payments or funding, oldest first.
     pub buckets: Vec<Bucket>,
 }
 
@@ -61,6 +57,8 @@ pub struct Bucket {
     pub unconfirmed: String,
     /// The number of payments in both sums.
     pub count: i64,
+    /// The exact sum that went to the keys' own deposit addresses. It is in neither of the other sums.
+    pub funding: String,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -68,97 +66,47 @@ struct Sums {
     confirmed: Sum,
     unconfirmed: Sum,
     count: i64,
+    funding: Sum,
 }
 
 impl Sums {
     fn read(row: &rusqlite::Row<'_>) -> rusqlite::Result<Self> {
-        Ok(Self { confirmed: row.get(0)?, unconfirmed: row.get(1)?, count: row.get(2)? })
+        Ok(Self { confirmed: row.get(0)?, unconfirmed: row.get(1)?, count: row.get(2)?, funding: row.get(3)? })
     }
 
-    fn plus(self, other: Self) -> Self {
-        let confirmed = self.confirmed.plus(other.confirmed);
-        let unconfirmed = self.unconfirmed.plus(other.unconfirmed);
-        Self { confirmed, unconfirmed, count: self.count + other.count }
-    }
-
-    fn minus(self, other: Self) -> Self {
-        let confirmed = self.confirmed.minus(other.confirmed);
-        Self { confirmed, unconfirmed: self.unconfirmed.minus(other.unconfirmed), count: self.count - other.count }
+    fn apply(self, sign: Sign, other: Self) -> Self {
+        Self {
+            confirmed: sign.apply(self.confirmed, other.confirmed),
+            unconfirmed: sign.apply(self.unconfirmed, other.unconfirmed),
+            count: self.count + sign as i64 * other.count,
+            funding: sign.apply(self.funding, other.funding),
+        }
     }
 }
 
-/// A request that counts towards the sums.
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct Counted {
-    seq: i64,
-    is_confirmed: bool,
-}
-
-/// Updates the sums after a request has been signed, or its outcome has been reported.
-pub(crate) fn update(c: &Connection, seq: i64, state: State, time: UnixMillis) -> Result<(), ActivityError> {
-    let sql = "SELECT request.tenant, key, exclusion, particulars FROM request JOIN detail USING (seq) WHERE seq = ?1";
-    let (tenant, key, exclusion, Particulars { chain, mut totals, .. }): (String, String, Option<String>, _) =
-        c.prepare_cached(sql)?.query_one([seq], |row| row.try_into())?;
-    totals.retain(|total| total.flow == Flow::Out && total.amount.contains(|digit| ('1'..='9').contains(&digit)));
-    let slot = match exclusion {
-        Some(exclusion) => format!("{tenant} {key} {chain} {exclusion}"),
-        None if totals.is_empty() => return Ok(()),
-        None => seq.to_string(),
-    };
-    let standing = match state {
-        State::Final => "final",
-        State::Unpaid => "failed",
-        // A cancellation displaces a payment only when it is final, because the payment may still win.
-        _ if totals.is_empty() => "empty",
-        _ => "open",
-    };
-    let before = counted(c, &slot, seq)?;
-    let sql = "INSERT INTO spend VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8) ON CONFLICT DO UPDATE SET standing = ?3";
-    let time = (time.0 - time.0 % QUARTER_MS).cast_signed();
-    let totals = serde_json::json!(totals).to_string();
-    c.prepare_cached(sql)?.execute(params![seq, slot, standing, time, tenant, key, chain, totals])?;
-    let after = counted(c, &slot, seq)?;
-    if before != after {
-        before.into_iter().try_for_each(|request| adjust(c, request, Sums::minus))?;
-        after.into_iter().try_for_each(|request| adjust(c, request, Sums::plus))?;
-    }
-    Ok(())
-}
-
-/// The request of a slot that counts, among those that a change of request `seq` can affect.
-fn counted(c: &Connection, slot: &str, seq: i64) -> rusqlite::Result<Option<Counted>> {
-    let sql = "SELECT EXISTS (SELECT 1 FROM spend WHERE seq = ?2 AND standing = 'final'),
-                      EXISTS (SELECT 1 FROM spend WHERE slot = ?1 AND standing = 'final'),
-                      (SELECT max(seq) FROM spend WHERE slot = ?1 AND standing = 'open')";
-    let (is_final, slot_has_final, newest_open): (bool, bool, Option<i64>) =
-        c.prepare_cached(sql)?.query_one(params![slot, seq], |row| row.try_into())?;
-    let seq = if slot_has_final { is_final.then_some(seq) } else { newest_open };
-    Ok(seq.map(|seq| Counted { seq, is_confirmed: is_final }))
-}
-
-/// Whether a request is signed but does not count, because another one of its slot does.
-pub(crate) fn is_replaced(c: &Connection, seq: i64) -> rusqlite::Result<bool> {
-    let mut find = c.prepare_cached("SELECT slot FROM spend WHERE seq = ?1 AND standing = 'open'")?;
-    let Some(slot) = find.query_one([seq], |row| row.get::<_, String>(0)).optional()? else { return Ok(false) };
-    Ok(counted(c, &slot, seq)?.is_none_or(|request| request.seq != seq))
-}
-
-fn adjust(c: &Connection, request: Counted, operation: fn(Sums, Sums) -> Sums) -> Result<(), ActivityError> {
-    let mut find = c.prepare_cached("SELECT time, tenant, key, chain, totals FROM spend WHERE seq = ?1")?;
-    let (time, tenant, key, chain, totals): (i64, String, String, String, String) =
-        find.query_one([request.seq], |row| row.try_into())?;
+/// Adds a request to the sums, or takes it out.
+pub(crate) fn count(c: &Connection, spend: &Spend, booking: Booking, sign: Sign) -> Result<(), ActivityError> {
+    let Spend { time, tenant, key, chain, totals, .. } = spend;
+    let time = time - time % QUARTER_MS.cast_signed();
     let mut read = c.prepare_cached(
-        "SELECT confirmed, unconfirmed, count FROM outflow WHERE (tenant, key, time, chain, asset) = (?1, ?2, ?3, ?4, ?5)",
+        "SELECT confirmed, unconfirmed, count, funding FROM outflow
+         WHERE (tenant, key, time, chain, asset) = (?1, ?2, ?3, ?4, ?5)",
     )?;
-    let mut write = c.prepare_cached("INSERT OR REPLACE INTO outflow VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)")?;
-    let totals: Vec<Total> = serde_json::from_str(&totals).map_err(|_| ActivityError::InvalidAmount)?;
-    for Total { asset, amount, count, .. } in totals {
-        let mut change = Sums { count: count.into(), ..Sums::default() };
-        if request.is_confirmed { &mut change.confirmed } else { &mut change.unconfirmed }.add(&amount)?;
+    let mut write = c.prepare_cached("INSERT OR REPLACE INTO outflow VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)")?;
+
+    for Total { flow, asset, amount, count } in totals.iter().filter(|one| booking.counts() && is_positive(&one.amount))
+    {
+        let amount = Sum::of(std::slice::from_ref(amount))?;
+        let count = (*count).into();
+        let change = match (flow, booking) {
+            (Flow::Funding, _) => Sums { funding: amount, ..Sums::default() },
+            (_, Booking::As(State::Final)) => Sums { confirmed: amount, count, ..Sums::default() },
+            _ => Sums { unconfirmed: amount, count, ..Sums::default() },
+        };
         for key in ["", key.as_str()] {
             let old = read.query_one(params![tenant, key, time, chain, asset], Sums::read).optional()?;
-            let Sums { confirmed, unconfirmed, count } = operation(old.unwrap_or_default(), change);
-            write.execute(params![tenant, key, time, chain, asset, confirmed, unconfirmed, count])?;
+            let Sums { confirmed, unconfirmed, count, funding } = old.unwrap_or_default().apply(sign, change);
+            write.execute(params![tenant, key, time, chain, asset, confirmed, unconfirmed, count, funding])?;
         }
     }
     Ok(())
@@ -186,17 +134,17 @@ impl Index {
         })?;
         let mut sums: BTreeMap<(String, String), BTreeMap<u64, Sums>> = BTreeMap::new();
         let mut query = self.connection.prepare_cached(
-            "SELECT confirmed, unconfirmed, count, time, chain, asset FROM outflow
-             WHERE tenant = ?1 AND key = ?2 AND time >= ?3 AND time < ?4 AND count > 0",
+            "SELECT confirmed, unconfirmed, count, funding, time, chain, asset FROM outflow
+             WHERE tenant = ?1 AND key = ?2 AND time >= ?3 AND time < ?4 AND (count > 0 OR length(funding) > 0)",
         )?;
         for (tenant, key) in self.outflow_sources(scope)? {
             let mut rows = query.query(params![tenant, key, since, until])?;
             while let Some(row) = rows.next()? {
-                let time = row.get::<_, i64>(3)?.cast_unsigned();
+                let time = row.get::<_, i64>(4)?.cast_unsigned();
                 let start = boundaries.get(boundaries.partition_point(|start| *start <= time).saturating_sub(1));
-                let series = sums.entry((row.get(4)?, row.get(5)?)).or_default();
+                let series = sums.entry((row.get(5)?, row.get(6)?)).or_default();
                 let bucket = series.entry(start.copied().unwrap_or_default()).or_default();
-                *bucket = bucket.plus(Sums::read(row)?);
+                *bucket = bucket.apply(Sign::Plus, Sums::read(row)?);
             }
         }
         let bucket = |(start, sums): (u64, Sums)| Bucket {
@@ -204,6 +152,7 @@ impl Index {
             confirmed: sums.confirmed.text(),
             unconfirmed: sums.unconfirmed.text(),
             count: sums.count,
+            funding: sums.funding.text(),
         };
         let series = sums.into_iter().map(|((chain, asset), buckets)| Series {
             chain,

@@ -7,7 +7,7 @@ use rusqlite::types::{FromSql, FromSqlError, FromSqlResult, ValueRef};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use tally_events::{RequestDetails, RequestKind};
-use tally_policy::Payout;
+use tally_policy::{Payout, RiskVerdict, SideEffects};
 
 /// The meaning of an amount in a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -15,23 +15,53 @@ use tally_policy::Payout;
 pub enum Flow {
     /// A payment to another party. Only this is outflow.
     Out,
-    /// A movement between addresses of the same key.
+    /// A payment to one of the key's own deposit addresses, whose customer may be credited with it.
+    Funding,
+    /// Any other movement between addresses of the same key.
     Internal,
     /// The amount that a card forward sends to a payment processor.
     Card,
     /// The most that a spender may take later.
     Allowance,
+    /// What content that rules cannot count gives to somebody. Only the warnings about payees use it.
+    Uncounted,
 }
 
 impl Flow {
+    /// Whether events and limits take it for a payment.
+    pub(crate) fn is_payment(self) -> bool {
+        matches!(self, Self::Out | Self::Funding)
+    }
+
+    pub(crate) fn parse(name: &str) -> Option<Self> {
+        let all = [Self::Out, Self::Funding, Self::Internal, Self::Card, Self::Allowance, Self::Uncounted];
+        all.into_iter().find(|flow| flow.as_str() == name)
+    }
+
     pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Out => "out",
+            Self::Funding => "funding",
             Self::Internal => "internal",
             Self::Card => "card",
             Self::Allowance => "allowance",
+            Self::Uncounted => "uncounted",
         }
     }
+}
+
+impl FromSql for Flow {
+    fn column_result(value: ValueRef<'_>) -> FromSqlResult<Self> {
+        Self::parse(value.as_str()?).ok_or(FromSqlError::InvalidType)
+    }
+}
+
+/// A request's movements, each with its meaning. A card forward has none.
+pub(crate) fn movements(details: &RequestDetails) -> impl Iterator<Item = (Flow, &Payout)> {
+    let SideEffects { consolidations, allowances, uncounted, .. } = &details.side_effects;
+    let payments = details.payouts.iter().map(|one| (if one.is_funding { Flow::Funding } else { Flow::Out }, one));
+    let others = [(Flow::Internal, consolidations), (Flow::Allowance, allowances), (Flow::Uncounted, uncounted)];
+    payments.chain(others.into_iter().flat_map(|(flow, list)| list.iter().map(move |one| (flow, one))))
 }
 
 /// The sum of a request's movements of one flow and asset.
@@ -73,13 +103,15 @@ pub struct Particulars {
     pub totals: Vec<Total>,
     /// Whether the request concerns the whole cluster instead of its key.
     pub whole_cluster: bool,
+    /// What the risk providers said about it.
+    pub risks: Vec<RiskVerdict>,
 }
 
 impl Particulars {
     pub(crate) fn new(event: &IndexEvent, details: &RequestDetails) -> Result<Self, ActivityError> {
         let mut amounts: BTreeMap<(Flow, String), Vec<String>> = BTreeMap::new();
-        for (flow, list) in [(Flow::Out, &details.payouts), (Flow::Internal, &details.side_effects.consolidations)] {
-            list.iter().for_each(|one| amounts.entry((flow, asset(one))).or_default().push(amount(one)));
+        for (flow, one) in movements(details).filter(|(flow, _)| flow.is_payment() || *flow == Flow::Internal) {
+            amounts.entry((flow, asset(one))).or_default().push(amount(one));
         }
         if !event.text("currency").is_empty() {
             amounts.insert((Flow::Card, event.text("currency").into()), vec![event.text("amount").into()]);
@@ -102,6 +134,7 @@ impl Particulars {
             fee: details.side_effects.fee.as_ref().map(|fee| Fee { amount: amount(fee), asset: asset(fee) }),
             totals: amounts.into_iter().map(total).collect::<Result<_, ActivityError>>()?,
             whole_cluster: details.is_for_cluster,
+            risks: details.risks.clone(),
         })
     }
 }

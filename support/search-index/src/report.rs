@@ -2,16 +2,24 @@
 
 mod figures;
 mod html;
+pub(crate) mod money;
+mod table;
 
-use crate::csv::timestamp;
+pub use html::html;
+pub use table::{Table, in_reading_order};
+
+use crate::coverage::ONE_LOG;
+use crate::csv::{day, timestamp};
 use crate::error::ActivityError;
 use crate::index::Index;
 use crate::language::Language;
+use crate::presentation::Presentation;
 use crate::search::Scope;
 use crate::totals::DAY_MS;
-use figures::{ALL_KEYS, Change, EventGroup, Figures};
+use figures::{Change, EventGroup, Figures};
 use serde::Serialize;
 use std::collections::{BTreeMap, VecDeque};
+use table::EMPTY_REMARK;
 use tally_domain::{Digest, NodeName, Reason, UnixMillis};
 
 /// Maximum number of changes listed in one table, which is several printed pages.
@@ -21,18 +29,11 @@ const LISTED_MAX: usize = 500;
 const TOTALS_REMARK: &str =
     "Older requests are counted from daily totals, in whole days. Single requests are kept from (UTC):";
 
-/// The remark under the summary of a report that reaches back to requests that the node's log lacks.
-const INCOMPLETE_REMARK: &str =
-    "This machine is new or was restored, and may lack requests. The report is complete only from (UTC):";
-
 /// The most rows of payments by key that a screen shows. With 1,000 keys there are thousands.
 const SCREEN_ROWS_MAX: usize = 200;
 
 /// The remark under payments that are summed over all keys.
 const ALL_KEYS_REMARK: &str = "There are too many keys to list here. The saved report lists each key.";
-
-/// The remark under a table without rows.
-const EMPTY_REMARK: &str = "Nothing in this period.";
 
 /// Whether a report has the payments of each key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,25 +66,6 @@ pub struct LogRoot {
     pub checkpoint: String,
 }
 
-/// One table of a report. All cells are text in the report's language.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Table {
-    /// Machine-readable name, the same in every language.
-    pub id: &'static str,
-    /// Its heading.
-    pub title: String,
-    /// The headings of its columns. They are the only names that programs have for columns, so they must not change.
-    pub columns: Vec<String>,
-    /// Its rows.
-    pub rows: Vec<Vec<String>>,
-    /// The same rows, with codes such as `final` or `key.refreshed` in place of translated labels.
-    pub codes: Vec<Vec<String>>,
-    /// The column whose whole numbers are drawn as bars.
-    pub bars: Option<usize>,
-    /// A remark shown below the table. May be empty.
-    pub remark: String,
-}
-
 /// A report.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Report {
@@ -91,22 +73,16 @@ pub struct Report {
     pub title: String,
     /// Its tables.
     pub tables: Vec<Table>,
+    /// Whether the summary's remark names a gap in the node's log.
+    pub has_gaps: bool,
     #[serde(skip)]
     language: Language,
-    #[serde(skip)]
-    since: UnixMillis,
 }
 
 impl Report {
-    /// Says in the summary that the log may lack requests until `time`, if the period begins that early.
-    #[must_use]
-    pub fn with_missing_until(mut self, time: Option<UnixMillis>) -> Self {
-        if let Some((summary, time)) = self.tables.first_mut().zip(time.filter(|time| self.since <= *time)) {
-            let remark = self.language.translate(INCOMPLETE_REMARK);
-            summary.remark =
-                format!("{remark} {}. {}", timestamp(time.0.cast_signed()), summary.remark).trim_end().into();
-        }
-        self
+    /// The report as one printable file.
+    pub fn html(&self) -> String {
+        html(&self.title, &self.tables, self.language)
     }
 
     /// Replaces the English explanations of denials with those in `meanings`, which has them by error code.
@@ -180,11 +156,9 @@ impl Counts {
         *is_truncated |= rows.len() > LISTED_MAX && rows.pop_front().is_some();
     }
 
-    fn add(&mut self, EventGroup { day, kind, actor, detail }: EventGroup, count: u64) {
+    fn add(&mut self, EventGroup { day: start, kind, actor, detail }: EventGroup, count: u64) {
         match kind.as_str() {
-            "request.signed" => {
-                *self.days.entry(timestamp(day).chars().take("2026-12-01".len()).collect()).or_default() += count
-            }
+            "request.signed" => *self.days.entry(day(start)).or_default() += count,
             "request.refused" => *self.refusals.entry((detail, actor)).or_default() += count,
             "request.approved" => self.approvers.entry(actor).or_default().approvals += count,
             "request.rejected" => self.approvers.entry(actor).or_default().rejections += count,
@@ -210,7 +184,7 @@ impl Index {
         scope: &Scope,
         period: Period,
         root: &LogRoot,
-        language: Language,
+        Presentation { language, prices, coverage }: &Presentation,
         key_rows: KeyRows,
     ) -> Result<Report, ActivityError> {
         let period = Period {
@@ -223,53 +197,45 @@ impl Index {
             counts.add(group, count.cast_unsigned());
         }
         figures.changes(|change| counts.list(change))?;
+
+        let language = *language;
         let by_key = figures.payments_by_key(if key_rows == KeyRows::All { usize::MAX } else { SCREEN_ROWS_MAX })?;
         let is_by_tenant = by_key.is_none();
-        let payment_rows = by_key
-            .map_or_else(|| figures.payments_by_tenant(), Ok)?
-            .into_iter()
-            .map(|(label, paid)| label.into_iter().chain([paid.count.to_string(), paid.amount.text()]).collect());
+        let payments = by_key.map_or_else(|| figures.payments_by_tenant(), Ok)?;
+        let mut payments_table = money::payments_table(&payments, language);
+        if is_by_tenant {
+            payments_table.add_remark(&language.translate(ALL_KEYS_REMARK));
+        }
+        let mut tables = tables(counts, payments_table, root, language);
+        tables.push(money::totals_table(&payments, prices.as_ref(), &language.translate(ONE_LOG), language));
+
+        let warnings = coverage.clone().within(Some(period.since.0), Some(period.until.0)).warnings(language);
+        let dropped = self.complete_since.filter(|time| period.since <= *time);
+        let dropped =
+            dropped.map(|time| format!("{} {}", language.translate(TOTALS_REMARK), timestamp(time.0.cast_signed())));
+        if let Some(summary) = tables.first_mut() {
+            warnings.iter().chain(&dropped).for_each(|sentence| summary.add_remark(sentence));
+        }
+
         let [since, until] =
             [period.since, period.until].map(|time| timestamp(i64::try_from(time.0).unwrap_or(i64::MAX)));
         let title = format!("{}: {since} – {until} UTC", language.translate("Report"));
-        let mut tables = tables(counts, payment_rows.collect(), root, language);
-        if let Some((summary, time)) = tables.first_mut().zip(self.complete_since.filter(|time| period.since <= *time))
-        {
-            summary.remark = format!("{} {}", language.translate(TOTALS_REMARK), timestamp(time.0.cast_signed()));
-        }
-        if let Some(payments) = tables.iter_mut().find(|table| is_by_tenant && table.id == "payments") {
-            payments.remark = language.translate(ALL_KEYS_REMARK);
-        }
-        Ok(Report { title, tables, language, since: period.since })
+        Ok(Report { title, tables, has_gaps: !warnings.is_empty(), language })
     }
 }
 
-/// Translates the label in a row of the table `id`.
-fn translated(id: &str, row: &[String], language: Language) -> Vec<String> {
-    let cell = |(column, text): (usize, &String)| match (id, column) {
-        ("summary" | "roots", 0) | ("payments", 3) => language.translate(text),
-        ("payments", 1) if text == ALL_KEYS => language.translate("all keys"),
-        ("rules" | "keys" | "backups", 1) => language.translate(&text.replace(['.', '_'], " ")),
-        _ => text.clone(),
+fn change_row(Change { entry, time, kind, key, actor, detail, requester }: Change) -> Vec<String> {
+    let actor = match requester {
+        Some(requester) if actor.is_empty() => requester,
+        Some(requester) => format!("{requester}, {actor}"),
+        None => actor,
     };
-    row.iter().enumerate().map(cell).collect()
-}
-
-fn change_row(Change { entry, time, kind, key, actor, detail }: Change) -> Vec<String> {
     let description = [detail, actor].join(" ").trim().to_owned();
     vec![timestamp(time), kind, key.unwrap_or_default(), description, entry.to_string()]
 }
 
-fn tables(counts: Counts, payment_rows: Vec<Vec<String>>, root: &LogRoot, language: Language) -> Vec<Table> {
-    let table = |id, title, columns: &[&str], rows: Vec<Vec<String>>, bars| Table {
-        id,
-        title: language.translate(title),
-        columns: columns.iter().map(|column| language.translate(column)).collect(),
-        remark: if rows.is_empty() { language.translate(EMPTY_REMARK) } else { String::new() },
-        rows: rows.iter().map(|row| translated(id, row, language)).collect(),
-        codes: rows,
-        bars,
-    };
+fn tables(counts: Counts, payments: Table, root: &LogRoot, language: Language) -> Vec<Table> {
+    let table = |id, title, columns: &[&str], rows| Table::new(id, title, columns, rows, language);
     let Counts { kinds, days, refusals, approvers, limits, policy_changes, key_changes, backups } = counts;
     let totals = [
         ("Requests", "asked"),
@@ -293,23 +259,16 @@ fn tables(counts: Counts, payment_rows: Vec<Vec<String>>, root: &LogRoot, langua
         .into_iter()
         .map(|(id, stats)| vec![id, stats.highest_percent.to_string(), stats.times_reached.to_string()]);
     let mut all = vec![
-        table("summary", "Summary", &["What", "Count"], totals.map(total).into(), Some(1)),
-        table("signatures", "Signatures by day (UTC)", &["Day", "Signatures"], days.collect(), Some(1)),
-        table(
-            "payments",
-            "Signed payments",
-            &["Tenant", "Key", "Asset", "State", "Payments", "Amount"],
-            payment_rows,
-            None,
-        ),
-        table("refusals", "Refusals", &["Reason", "Rule", "Meaning", "Count"], refusals.collect(), Some(3)),
-        table("approvals", "Approvals", &["Person", "Approvals", "Rejections"], approvers.collect(), Some(1)),
+        table("summary", "Summary", &["What", "Count"], totals.map(total).into()),
+        table("signatures", "Signatures by day (UTC)", &["Day", "Signatures"], days.collect()),
+        payments,
+        table("refusals", "Refusals", &["Reason", "Rule", "Meaning", "Count"], refusals.collect()),
+        table("approvals", "Approvals", &["Person", "Approvals", "Rejections"], approvers.collect()),
         table(
             "limits",
             "Limits nearly exhausted",
             &["Limit", "Highest use, %", "Times without room"],
             limits.collect(),
-            Some(1),
         ),
     ];
     let lists = [
@@ -319,7 +278,7 @@ fn tables(counts: Counts, payment_rows: Vec<Vec<String>>, root: &LogRoot, langua
     ];
     for (id, title, Changes { rows, is_truncated }) in lists {
         let rows = rows.into_iter().map(change_row).collect();
-        let listed = table(id, title, &["Time (UTC)", "What", "Key", "Detail", "Leaf"], rows, None);
+        let listed = table(id, title, &["Time (UTC)", "What", "Key", "Detail", "Leaf"], rows);
         all.push(if is_truncated {
             Table { remark: language.translate("Only the newest are listed."), ..listed }
         } else {
@@ -339,7 +298,6 @@ fn tables(counts: Counts, payment_rows: Vec<Vec<String>>, root: &LogRoot, langua
         "How to check this report",
         &["What", "Detail"],
         rows.map(|(label, text)| vec![label.to_owned(), text]).collect(),
-        None,
     ));
     all
 }

@@ -7,9 +7,9 @@
 
 use crate::error::ActivityError;
 use crate::index::{Cursor, Index, clear, index_page};
-use crate::outflow;
 use crate::schema::REQUEST_TABLES;
 use crate::totals::DAY_MS;
+use crate::{coverage, outflow};
 use rusqlite::{Connection, params};
 use std::ops::Range;
 use tally_domain::UnixMillis;
@@ -82,6 +82,7 @@ impl Index {
                 let sql = "UPDATE gap SET next = ?2, hash = ?3 WHERE end_leaf = ?1";
                 transaction.execute(sql, params![end, next.cast_signed(), last_hash])?;
                 transaction.execute("DELETE FROM gap WHERE end_leaf = ?1 AND next >= end_leaf", [end])?;
+                coverage::narrow_downtimes(&transaction, next..i64::MAX.cast_unsigned())?;
             }
         }
         Ok(transaction.commit()?)

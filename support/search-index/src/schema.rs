@@ -5,22 +5,23 @@
 //!
 //! - `request` holds everything that a search reads in one narrow row, so the worst case is a single table scan. `low`
 //!   and `high` are the smallest and largest amount in sortable form. `payees` and `words` (the client's note) are in
-//!   lower case.
+//!   lower case. `signed` is the time of the first signature.
 //! - `detail` holds the rest of a request. `particulars` is the JSON of `Particulars`.
-//! - `payment` holds a request's movements. `flow` says whether one is a payment, a consolidation or an allowance, and
-//!   `place` is its position among those.
-//! - `paid` lists the addresses to which each key has signed a payment. `likeness` holds the first and last characters
+//! - `payment` holds a request's movements. `place` is a movement's position among those of its `flow`.
+//! - `paid` lists every address in the requests that a key has signed. `likeness` holds the first and last characters
 //!   of an address, so that lookalike addresses have the same value.
-//! - `class.rs`, `coverage.rs`, `outflow.rs`, `forwards.rs`, `totals.rs`, `trigrams.rs` and `retention.rs` explain the
-//!   other tables.
+//! - `requester` says who asked for a freeze, an unfreeze or a veto. `leaf` is the entry that carried it out.
+//! - `advice.rs`, `class.rs`, `coverage.rs`, `ledger.rs`, `outflow.rs`, `forwards.rs`, `totals.rs`, `trigrams.rs` and
+//!   `retention.rs` explain the other tables.
 
 /// Schema version. A file with a different version is rebuilt, never migrated.
-pub(crate) const SCHEMA_VERSION: u32 = 5;
+pub(crate) const SCHEMA_VERSION: u32 = 6;
 
 pub(crate) const SCHEMA: &str = "
     CREATE TABLE position (next INTEGER NOT NULL, hash BLOB) STRICT;
     CREATE TABLE gap (end_leaf INTEGER PRIMARY KEY, end_time INTEGER NOT NULL, next INTEGER NOT NULL, hash BLOB) STRICT;
     CREATE TABLE log_mark (leaf INTEGER NOT NULL, time INTEGER NOT NULL) STRICT;
+    CREATE TABLE start (leaf INTEGER PRIMARY KEY, time INTEGER NOT NULL, down_since INTEGER) STRICT;
     CREATE TABLE pruned_day (time INTEGER PRIMARY KEY) STRICT;
 
     CREATE TABLE class (
@@ -30,7 +31,8 @@ pub(crate) const SCHEMA: &str = "
     ) STRICT;
     CREATE TABLE request (
         seq INTEGER PRIMARY KEY, class INTEGER NOT NULL, time INTEGER NOT NULL, tenant TEXT NOT NULL, key TEXT NOT NULL,
-        state TEXT NOT NULL, groups TEXT NOT NULL, low TEXT, high TEXT, words TEXT NOT NULL, payees TEXT NOT NULL
+        state TEXT NOT NULL, groups TEXT NOT NULL, low TEXT, high TEXT, words TEXT NOT NULL, payees TEXT NOT NULL,
+        signed INTEGER
     ) STRICT;
     CREATE INDEX request_by_class ON request (class);
     CREATE TRIGGER request_added AFTER INSERT ON request BEGIN
@@ -68,6 +70,14 @@ pub(crate) const SCHEMA: &str = "
         tenant TEXT NOT NULL, key TEXT NOT NULL, likeness TEXT NOT NULL, address TEXT NOT NULL,
         PRIMARY KEY (tenant, key, likeness, address)
     ) STRICT, WITHOUT ROWID;
+    CREATE TABLE gain (
+        tenant TEXT, key TEXT, address TEXT, asset TEXT, count INTEGER NOT NULL, amount BLOB NOT NULL,
+        PRIMARY KEY (tenant, key, address, asset)
+    ) STRICT, WITHOUT ROWID;
+    CREATE TABLE requester (
+        intent TEXT PRIMARY KEY, tenant TEXT NOT NULL, key TEXT NOT NULL, who TEXT NOT NULL, leaf INTEGER
+    ) STRICT, WITHOUT ROWID;
+    CREATE INDEX requester_by_leaf ON requester (leaf);
     CREATE TABLE event (
         leaf INTEGER NOT NULL, time INTEGER NOT NULL, kind TEXT NOT NULL, seq INTEGER, tenant TEXT, key TEXT,
         who TEXT NOT NULL, detail TEXT NOT NULL
@@ -86,7 +96,8 @@ pub(crate) const SCHEMA: &str = "
                        'limit.nearly_used', 'limit.reached');
     CREATE VIEW signature AS
         SELECT event.rowid AS id, event.seq AS seq, leaf, event.time AS time, request.tenant AS tenant,
-               request.key AS key, groups, state, particulars
+               request.key AS key, groups, state, exclusion, particulars,
+               (SELECT booked FROM spend WHERE spend.seq = event.seq) AS booked
         FROM event CROSS JOIN request ON request.seq = event.seq CROSS JOIN detail ON detail.seq = event.seq
         WHERE kind = 'request.signed' AND NOT EXISTS (SELECT 1 FROM event AS earlier
             WHERE earlier.seq = event.seq AND earlier.kind = 'request.signed' AND earlier.rowid < event.rowid);
@@ -95,18 +106,20 @@ pub(crate) const SCHEMA: &str = "
         count INTEGER NOT NULL, PRIMARY KEY (per_key, time, tenant, key, groups, kind, who, detail)
     ) STRICT, WITHOUT ROWID;
     CREATE TABLE payment_total (
-        per_key INTEGER, time INTEGER, tenant TEXT, key TEXT, groups TEXT, asset TEXT, state TEXT,
-        count INTEGER NOT NULL, amount BLOB NOT NULL, PRIMARY KEY (per_key, time, tenant, key, groups, asset, state)
+        per_key INTEGER, time INTEGER, tenant TEXT, key TEXT, groups TEXT, flow TEXT, asset TEXT, state TEXT,
+        count INTEGER NOT NULL, amount BLOB NOT NULL,
+        PRIMARY KEY (per_key, time, tenant, key, groups, flow, asset, state)
     ) STRICT, WITHOUT ROWID;
 
     CREATE TABLE spend (
         seq INTEGER PRIMARY KEY, slot TEXT NOT NULL, standing TEXT NOT NULL, time INTEGER NOT NULL, tenant TEXT NOT NULL,
-        key TEXT NOT NULL, chain TEXT NOT NULL, totals TEXT NOT NULL
+        key TEXT NOT NULL, groups TEXT NOT NULL, chain TEXT NOT NULL, totals TEXT NOT NULL, state TEXT NOT NULL,
+        booked TEXT
     ) STRICT;
     CREATE INDEX spend_by_slot ON spend (slot, standing);
     CREATE TABLE outflow (
         tenant TEXT, key TEXT, time INTEGER, chain TEXT, asset TEXT, confirmed BLOB NOT NULL, unconfirmed BLOB NOT NULL,
-        count INTEGER NOT NULL, PRIMARY KEY (tenant, key, time, chain, asset)
+        count INTEGER NOT NULL, funding BLOB NOT NULL, PRIMARY KEY (tenant, key, time, chain, asset)
     ) STRICT, WITHOUT ROWID;
 
     CREATE TABLE forward (
@@ -129,12 +142,13 @@ pub(crate) const SCHEMA: &str = "
     END;";
 
 /// Every ordinary table. Those that triggers maintain come first, so that emptying the others has nothing to update.
-pub(crate) const TABLES: [&str; 17] = [
+pub(crate) const TABLES: [&str; 20] = [
     "class",
     "forward_total",
     "position",
     "gap",
     "log_mark",
+    "start",
     "pruned_day",
     "trigram_queue",
     "event_total",
@@ -143,6 +157,8 @@ pub(crate) const TABLES: [&str; 17] = [
     "detail",
     "payment",
     "paid",
+    "gain",
+    "requester",
     "event",
     "spend",
     "outflow",

@@ -3,7 +3,7 @@
 use crate::conditions::Conditions;
 use crate::error::ActivityError;
 use crate::index::Index;
-use crate::outflow::is_replaced;
+use crate::ledger::is_replaced;
 use crate::particulars::{Flow, Particulars};
 use crate::trigrams;
 use rusqlite::types::Value;
@@ -38,6 +38,8 @@ pub struct Filter {
     pub since: Option<u64>,
     /// Matches requests submitted before this time.
     pub until: Option<u64>,
+    /// Applies both times to the first signature instead, as reports and the outflow do. Only signed requests match.
+    pub by_signature: bool,
     /// A state. `signed` also matches `sent`, `final` and `unpaid`, which clients report.
     pub state: String,
     /// The key's name.
@@ -77,6 +79,8 @@ pub struct Entry {
     pub(crate) place: i64,
     /// The time when this node first saw the request, in Unix milliseconds.
     pub time: i64,
+    /// The time of its first signature.
+    pub signed: Option<i64>,
     /// Its tenant.
     pub tenant: String,
     /// Its id, in hex.
@@ -101,10 +105,15 @@ pub struct Entry {
     pub summary: String,
     /// Its transaction on the chain or at the bank.
     pub transaction: String,
-    /// How many payments it has.
+    /// The nonce or coin that its transaction uses up.
+    #[serde(skip)]
+    pub(crate) exclusion: Option<String>,
+    /// How many payments it has, including those that fund a deposit address.
     pub payment_count: i64,
-    /// The first payments, up to the number that the caller asked for.
+    /// The first payments to other parties, up to the number that the caller asked for.
     pub payments: Vec<Payment>,
+    /// The first payments to the key's own deposit addresses, up to the same number.
+    pub funding: Vec<Payment>,
     /// The first movements between the key's own addresses, up to the same number.
     pub consolidations: Vec<Payment>,
     /// The first allowances, up to the same number. The address is the spender, and an empty amount is unlimited.
@@ -127,6 +136,12 @@ pub struct Entry {
 }
 
 impl Entry {
+    /// Whether the request moves or allows this asset.
+    pub fn has_asset(&self, asset: &str) -> bool {
+        self.particulars.totals.iter().any(|total| total.asset == asset)
+            || self.allowances.iter().any(|allowance| allowance.asset == asset)
+    }
+
     /// Returns the pagination cursor for a page that ends with this entry.
     pub fn page_token(&self) -> String {
         format!("{}/{}", self.tenant, self.id)
@@ -149,7 +164,7 @@ pub struct HistoryEvent {
 }
 
 const COLUMNS: &str = "seq, time, request.tenant AS tenant, id, intent, client, action, key, state, rule, reason, note,
-                       summary, transaction_id, payments, particulars, subject, condition, reported_by";
+                       summary, transaction_id, payments, particulars, subject, condition, reported_by, signed, exclusion";
 
 /// Reads the [`COLUMNS`]. The other fields are empty.
 fn entry(row: &Row<'_>) -> rusqlite::Result<Entry> {
@@ -173,7 +188,10 @@ fn entry(row: &Row<'_>) -> rusqlite::Result<Entry> {
         subject: row.get("subject")?,
         condition: row.get("condition")?,
         reported_by: row.get("reported_by")?,
+        signed: row.get("signed")?,
+        exclusion: row.get("exclusion")?,
         payments: Vec::new(),
+        funding: Vec::new(),
         consolidations: Vec::new(),
         allowances: Vec::new(),
         limit: String::new(),
@@ -251,6 +269,7 @@ impl Index {
         let mut entries = query.query_map(params_from_iter(values), entry)?.collect::<Result<Vec<_>, _>>()?;
         for entry in &mut entries {
             entry.payments = self.movements(entry, Flow::Out, payments)?;
+            entry.funding = self.movements(entry, Flow::Funding, payments)?;
             entry.consolidations = self.movements(entry, Flow::Internal, payments)?;
             entry.allowances = self.movements(entry, Flow::Allowance, payments)?;
             entry.replaced = is_replaced(&self.connection, entry.place)?;

@@ -26,7 +26,7 @@ pub(crate) enum State {
 }
 
 impl State {
-    const ALL: [Self; 12] = [
+    pub(crate) const ALL: [Self; 12] = [
         Self::Submitted,
         Self::Permitted,
         Self::PendingApproval,

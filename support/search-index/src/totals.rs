@@ -1,8 +1,7 @@
 //! Daily totals of events and payments, from which reports are made. They are updated with each event, and they outlive
 //! the requests that retention deletes.
 //!
-//! The views `counted_event` and `signature` define what is counted. A request's payments belong to the day of its first
-//! signature, under the request's current state. The totals keep the tenant, key and approver groups, because these
+//! The view `counted_event` defines which events are counted, and `ledger.rs` how payments are. The totals keep the tenant, key and approver groups, because these
 //! decide who may see a request. They keep no free text, which would make each row unique.
 //!
 //! Everything is counted twice: for its key (`per_key` is 1), and for its tenant (`per_key` is 0, and the key is empty).
@@ -10,7 +9,8 @@
 
 use crate::amount::Sum;
 use crate::error::ActivityError;
-use crate::particulars::{Flow, Particulars};
+use crate::ledger::{Booking, Spend};
+use crate::particulars::Total;
 use rusqlite::{Connection, OptionalExtension as _, params};
 
 /// The length of a day. The `time` of a total is the start of its day in UTC.
@@ -21,6 +21,15 @@ pub(crate) const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 pub(crate) enum Sign {
     Plus = 1,
     Minus = -1,
+}
+
+impl Sign {
+    pub(crate) fn apply(self, sum: Sum, change: Sum) -> Sum {
+        match self {
+            Self::Plus => sum.plus(change),
+            Self::Minus => sum.minus(change),
+        }
+    }
 }
 
 /// The events to count.
@@ -42,20 +51,15 @@ impl Events {
 }
 
 /// A number of payments in one asset, and their sum.
-#[derive(Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Paid {
     pub(crate) count: i64,
     pub(crate) amount: Sum,
 }
 
 impl Paid {
-    /// A request's payments to others, by asset.
-    pub(crate) fn by_asset(particulars: Particulars) -> Result<Vec<(String, Self)>, ActivityError> {
-        let mut all = Vec::new();
-        for total in particulars.totals.into_iter().filter(|total| total.flow == Flow::Out) {
-            all.push((total.asset, Self { count: total.count.into(), amount: Sum::of(&[total.amount])? }));
-        }
-        Ok(all)
+    pub(crate) fn of(total: &Total) -> Result<Self, ActivityError> {
+        Ok(Self { count: total.count.into(), amount: Sum::of(std::slice::from_ref(&total.amount))? })
     }
 
     /// Reads the first two columns of a row.
@@ -65,19 +69,11 @@ impl Paid {
 
     pub(crate) fn apply(&mut self, sign: Sign, other: Self) {
         self.count += sign as i64 * other.count;
-        self.amount = match sign {
-            Sign::Plus => self.amount.plus(other.amount),
-            Sign::Minus => self.amount.minus(other.amount),
-        };
+        self.amount = sign.apply(self.amount, other.amount);
     }
 }
 
-/// Counts a request's events and payments. A change of a request takes it out of the totals, and adds it again.
-pub(crate) fn count_request(c: &Connection, seq: i64, sign: Sign) -> Result<(), ActivityError> {
-    count_events(c, Events::OfRequest(seq), sign)?;
-    count_payments(c, Events::OfRequest(seq), sign)
-}
-
+/// Adds events to the totals, or takes them out. A change of a request's groups takes its events out, and adds them again.
 pub(crate) fn count_events(c: &Connection, events: Events, sign: Sign) -> rusqlite::Result<()> {
     let (column, value) = events.column_and_value();
     let mut add = c.prepare_cached(&format!(
@@ -88,27 +84,27 @@ pub(crate) fn count_events(c: &Connection, events: Events, sign: Sign) -> rusqli
     [false, true].into_iter().try_for_each(|per_key| add.execute(params![value, per_key, sign as i64]).map(|_| ()))
 }
 
-/// Counts the payments of a request, if its first signature is among `events`.
-pub(crate) fn count_payments(c: &Connection, events: Events, sign: Sign) -> Result<(), ActivityError> {
-    let (column, value) = events.column_and_value();
-    let mut find = c.prepare_cached(&format!(
-        "SELECT time / {DAY_MS} * {DAY_MS}, tenant, key, groups, state, particulars FROM signature WHERE {column} = ?1"
-    ))?;
-    let signature: Option<(i64, String, String, String, String, Particulars)> =
-        find.query_one([value], |row| row.try_into()).optional()?;
-    let Some((day, tenant, key, groups, state, particulars)) = signature else { return Ok(()) };
+/// Adds a request's payments and funding to the totals, or takes them out.
+pub(crate) fn count_payments(c: &Connection, spend: &Spend, booking: Booking, sign: Sign) -> Result<(), ActivityError> {
+    let Spend { time, tenant, key, groups, totals, .. } = spend;
+    let day = time - time % DAY_MS.cast_signed();
+    let state = booking.as_str();
     let mut read = c.prepare_cached(
         "SELECT count, amount FROM payment_total
-         WHERE (per_key, time, tenant, key, groups, asset, state) = (?1, ?2, ?3, ?4, ?5, ?6, ?7)",
+         WHERE (per_key, time, tenant, key, groups, flow, asset, state) = (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)",
     )?;
     let mut write =
-        c.prepare_cached("INSERT OR REPLACE INTO payment_total VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)")?;
-    for (asset, paid) in Paid::by_asset(particulars)? {
+        c.prepare_cached("INSERT OR REPLACE INTO payment_total VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)")?;
+
+    for total in totals {
+        let flow = total.flow.as_str();
+        let asset = &total.asset;
+        let paid = Paid::of(total)?;
         for (per_key, key) in [(false, ""), (true, key.as_str())] {
-            let old = read.query_one(params![per_key, day, tenant, key, groups, asset, state], Paid::read);
-            let mut total = old.optional()?.unwrap_or_default();
-            total.apply(sign, paid);
-            write.execute(params![per_key, day, tenant, key, groups, asset, state, total.count, total.amount])?;
+            let old = read.query_one(params![per_key, day, tenant, key, groups, flow, asset, state], Paid::read);
+            let mut new = old.optional()?.unwrap_or_default();
+            new.apply(sign, paid);
+            write.execute(params![per_key, day, tenant, key, groups, flow, asset, state, new.count, new.amount])?;
         }
     }
     Ok(())

@@ -1,6 +1,8 @@
 //! Tests the index with synthetic events: search, visibility, advice, CSV and reports.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
 
+#[path = "it/agreement.rs"]
+mod agreement;
 #[path = "it/random.rs"]
 mod random;
 #[path = "it/screens.rs"]
@@ -10,7 +12,7 @@ use serde_json::{Value, json};
 use tally_domain::{Digest, RequestId, UnixMillis};
 use tally_events::{Kind, RequestDetails};
 use tally_policy::{Payout, UserAccess, View};
-use tally_search_index::{Filter, Index, IndexEvent, KeyRows, Language, LogRoot, Period, Scope};
+use tally_search_index::{Filter, Index, IndexEvent, KeyRows, Language, LogRoot, Period, Presentation, Scope};
 
 const DAY_MS: u64 = 86_400_000;
 const VENDOR: &str = "0x70997970c51812dc3a010c7d01b50e0d17dc79c8";
@@ -22,7 +24,20 @@ struct Fixture(tempfile::TempDir, Index);
 fn payout(amount: &str, to: &str, payee: &str) -> Payout {
     let asset = Some("USDC".into());
     let payee = Some(payee.into());
-    Payout { asset, amount: Some(amount.into()), contract: None, item: None, units: 0.into(), to: to.into(), payee }
+    Payout {
+        asset,
+        amount: Some(amount.into()),
+        contract: None,
+        item: None,
+        units: 0.into(),
+        to: to.into(),
+        payee,
+        is_funding: false,
+    }
+}
+
+fn shown(language: Language) -> Presentation {
+    Presentation { language, ..Presentation::default() }
 }
 
 /// Builds the test index. Request n is submitted on day n.
@@ -155,7 +170,7 @@ fn console_user_sees_requests_sent_to_their_groups_or_covered_by_a_view() {
 #[test]
 fn csv_has_a_row_for_each_payment_and_text_stays_text() {
     let Fixture(_folder, index) = fixture();
-    let (csv, next) = index.csv(&Scope::All, &Filter::default(), "", Language::English).unwrap();
+    let (csv, next) = index.csv(&Scope::All, &Filter::default(), "", &shown(Language::English)).unwrap();
     assert!(csv.starts_with("\u{feff}\"Time (UTC)\",") && csv.split_terminator("\r\n").count() == 1 + 7, "{csv}");
     for part in [
         r#","'=HYPERLINK(""x"");'@a, <b>Müller</b>","#,
@@ -165,7 +180,10 @@ fn csv_has_a_row_for_each_payment_and_text_stays_text() {
     ] {
         assert!(csv.contains(part), "{part}: {csv}");
     }
-    assert_eq!(index.csv(&Scope::All, &Filter::default(), &next, Language::English).unwrap(), Default::default());
+    assert_eq!(
+        index.csv(&Scope::All, &Filter::default(), &next, &shown(Language::English)).unwrap(),
+        Default::default()
+    );
 }
 
 #[test]
@@ -178,7 +196,7 @@ fn a_report_adds_exactly_and_shows_only_its_scope() {
                 &scope,
                 Period { since: UnixMillis(0), until: UnixMillis(days * DAY_MS) },
                 &root,
-                language,
+                &shown(language),
                 KeyRows::All,
             )
             .unwrap()
@@ -216,7 +234,7 @@ fn reports_stay_the_same_for_every_scope_when_requests_become_daily_totals() {
     let reports = |index: &Index, since, until| {
         let period = Period { since: UnixMillis(since), until: UnixMillis(until) };
         [Scope::All, Scope::Tenant("other".parse().unwrap()), console_user("hr", None), console_user("x", Some("hot"))]
-            .map(|scope| index.report(&scope, period, &root, Language::English, KeyRows::All).unwrap())
+            .map(|scope| index.report(&scope, period, &root, &shown(Language::English), KeyRows::All).unwrap())
     };
     // A second payment for the total of day 1, and a late outcome that keeps request 6 in the index.
     let event = |kind, n: u8, entry| {
@@ -262,8 +280,10 @@ fn a_report_says_if_its_period_begins_before_the_node_joined() {
 
     let root = LogRoot { node: "node-1".parse().unwrap(), size: 10, root: Digest([1; 32]), checkpoint: String::new() };
     let remark = |since, language| {
-        let report = index.report(&Scope::All, Period { since, until: day(10) }, &root, language, KeyRows::All);
-        report.unwrap().with_missing_until(Some(day(8))).tables.remove(0).remark
+        let mut presentation = shown(language);
+        presentation.coverage.missing_until = Some(day(8).0);
+        let report = index.report(&Scope::All, Period { since, until: day(10) }, &root, &presentation, KeyRows::All);
+        report.unwrap().tables.remove(0).remark
     };
     assert!(remark(day(1), Language::English).ends_with("complete only from (UTC): 1970-01-09 00:00:00."));
     assert!(remark(day(1), Language::Chinese).starts_with("此机器"));
@@ -278,7 +298,7 @@ fn a_report_fails_instead_of_leaving_an_invalid_amount_out_of_a_total() {
     assert_eq!(file.execute(damage, []).unwrap(), 1);
     let root = LogRoot { node: "node-1".parse().unwrap(), size: 8, root: Digest([1; 32]), checkpoint: String::new() };
     let period = Period { since: UnixMillis(0), until: UnixMillis(6 * DAY_MS + 1) };
-    let report = index.report(&Scope::All, period, &root, Language::English, KeyRows::All);
+    let report = index.report(&Scope::All, period, &root, &shown(Language::English), KeyRows::All);
     assert!(matches!(report, Err(tally_search_index::ActivityError::InvalidAmount)));
 }
 

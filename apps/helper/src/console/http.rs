@@ -140,10 +140,12 @@ fn is_same_origin_post(site: &Site, method: &Method, headers: &HeaderMap) -> boo
 
 fn session_user(console: &Console, site: &Site, headers: &HeaderMap) -> Option<ConsoleUser> {
     let prefix = site.cookie_prefix(&console.name);
-    let token = header_value(headers, "cookie").split(';').find_map(|part| part.trim().strip_prefix(&prefix))?;
+    // Other applications' cookies may have any bytes, and a proxy may pass each cookie on a line of its own.
+    let cookies = headers.get_all(header::COOKIE).iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+    let mut tokens = cookies.filter_map(|cookie| str::from_utf8(cookie).ok()?.trim().strip_prefix(&prefix));
     // Automatic background requests do not keep a session alive.
     let is_active = header_value(headers, "tally-idle").is_empty();
-    console.sessions.user(token, site.bundle.clone(), now(), is_active)
+    tokens.find_map(|token| console.sessions.user(token, site.bundle.clone(), now(), is_active))
 }
 
 async fn read_body(body: Body, user: Option<&ConsoleUser>) -> Result<Bytes, ApiError> {

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use tally_channel::console::{KnownBundle, ListBundles, ProposalState};
 use tally_policy::Screen;
-use tally_search_index::{Outflow, Scope};
+use tally_search_index::{Coverage, Outflow, PriceList, Scope};
 
 /// The days for which to total the payments.
 #[derive(Deserialize)]
@@ -38,11 +38,13 @@ struct Proposal {
     due: u64,
 }
 
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 pub struct Totals {
     has_view: bool,
     outflow: Option<Outflow>,
     behind: u64,
+    coverage: Coverage,
+    prices: Option<PriceList>,
 }
 
 /// The state of the user's keys' backups, the active bundle's expiry, and the bundles that can still be vetoed.
@@ -69,12 +71,14 @@ pub async fn outflow(
 ) -> ApiResult<Totals> {
     let has_view = user.access.views.iter().any(|view| view.tenants.as_ref().is_none_or(|all| !all.is_empty()));
     if !has_view {
-        return Ok(Totals { has_view, outflow: None, behind: 0 });
+        return Ok(Totals::default());
     }
     let scope = Scope::ConsoleUser(user.access.clone());
+    let since = boundaries.first().copied();
     let totals = query(&console.search, move |index, behind| {
         (behind == 0).then(|| index.outflow(&scope, &boundaries)).transpose()
     });
-    let QueryResult { found, unindexed_entries: behind, .. } = totals.await?;
-    Ok(Totals { has_view, outflow: found, behind })
+    let QueryResult { found, unindexed_entries: behind, coverage, .. } = totals.await?;
+    let prices = user.prices(|asset| found.iter().flat_map(|all| &all.series).any(|series| series.asset == asset));
+    Ok(Totals { has_view, outflow: found, behind, coverage: coverage.within(since, None), prices })
 }

@@ -3,6 +3,8 @@
 //! `advice` holds the warnings that the search index derives for a request. They inform the approver and do not affect
 //! the policy decision.
 
+mod reasons;
+
 use super::Console;
 use super::drafts::{self, ListedDraft};
 use super::inbox::{Asked, approved_by, if_pending};
@@ -10,6 +12,7 @@ use super::response::{ApiError, ApiResult, Empty, Fault};
 use super::sessions::ConsoleUser;
 use super::webauthn::SignedPayloads;
 use crate::search;
+use reasons::Reasons;
 use serde::{Deserialize, Serialize};
 use tally_channel::Proto;
 use tally_channel::console::{ForApprover, GetForApprover, RequestName, Submit};
@@ -19,7 +22,7 @@ use tally_domain::passkey::mnemonic;
 use tally_domain::{Approval, Digest, Reason, Refusal, RequestId, Tenant};
 use tally_policy::LimitSummary;
 use tally_proto::v1;
-use tally_search_index::{Entry, HistoryEvent, PayeeWarnings, Scope};
+use tally_search_index::{Entry, HistoryEvent, PayeeWarnings, PriceList, Scope};
 
 /// Maximum requests in one page of the list. Each is decoded and evaluated for every call.
 const PAGE_MAX: usize = 50;
@@ -67,6 +70,7 @@ pub struct Request {
     entry: Option<Entry>,
     story: Vec<HistoryEvent>,
     pending: Option<Pending>,
+    prices: Option<PriceList>,
 }
 
 /// A pending request. It lacks the digest of the approval text, which the browser computes from the text it displays.
@@ -99,6 +103,8 @@ struct Pending {
     /// Why the request would be denied now.
     stopped: Option<String>,
     advice: Option<PayeeWarnings>,
+    /// `None` if the node cannot decode the request for approval.
+    reasons: Option<Reasons>,
 }
 
 #[derive(Serialize)]
@@ -204,7 +210,8 @@ pub async fn get(console: &Console, user: &ConsoleUser, request: RequestRef) -> 
         Err(refusal) => return Err(refusal.into()),
     };
     history.retain(|event| !event.kind.starts_with("limit.") || user.sees_limit_use(&event.who));
-    Ok(Request { entry, story: history, pending: pending.map(|pending| Pending { advice, ..pending }) })
+    let prices = user.prices(|asset| entry.as_ref().is_some_and(|entry| entry.has_asset(asset)));
+    Ok(Request { entry, story: history, pending: pending.map(|pending| Pending { advice, ..pending }), prices })
 }
 
 fn is_approver(pending: &Pending, user: &ConsoleUser) -> bool {
@@ -255,6 +262,7 @@ fn describe(user: &ConsoleUser, id: RequestId, reply: ForApprover) -> Pending {
         limits: simulation.charges.into_iter().map(charge).collect(),
         stopped: (simulation.verdict == "deny").then_some(simulation.reason),
         advice: None,
+        reasons: pending.reasons.map(Reasons::from),
     }
 }
 

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tally_channel::search::GetCheckpoint;
 use tally_domain::{Refusal, UnixMillis};
-use tally_search_index::{Choices, Entry, Filter, KeyRows, Language, Period, Report, Scope};
+use tally_search_index::{Choices, Coverage, Entry, Filter, KeyRows, Language, Period, PriceList, Report, Scope};
 
 /// The number of requests per page, and of payments shown per request.
 const PAGE_SIZE: u32 = 50;
@@ -48,7 +48,8 @@ pub struct Page {
     entries: Vec<Entry>,
     next: String,
     behind: u64,
-    complete_since: u64,
+    coverage: Coverage,
+    prices: Option<PriceList>,
 }
 
 #[derive(Serialize)]
@@ -83,12 +84,14 @@ pub async fn search(
     SearchParams { filter, after, .. }: SearchParams,
 ) -> ApiResult<Page> {
     let scope = Scope::ConsoleUser(user.access.clone());
+    let Filter { since, until, .. } = filter;
     let search =
         query(&console.search, move |index, _| index.search(&scope, &filter, &after, PAGE_SIZE, PAYMENTS_LISTED));
-    let QueryResult { found, unindexed_entries: behind, complete_since_ms } = search.await?;
+    let QueryResult { found, unindexed_entries: behind, coverage, .. } = search.await?;
     let next =
         found.last().filter(|_| u32::try_from(found.len()) == Ok(PAGE_SIZE)).map(Entry::page_token).unwrap_or_default();
-    Ok(Page { entries: found, next, behind, complete_since: complete_since_ms })
+    let prices = user.prices(|asset| found.iter().any(|entry| entry.has_asset(asset)));
+    Ok(Page { entries: found, next, behind, coverage: coverage.within(since, until), prices })
 }
 
 /// The values that the filters offer.
@@ -105,11 +108,8 @@ pub async fn csv(
     SearchParams { filter, after, language }: SearchParams,
 ) -> ApiResult<CsvPart> {
     let scope = Scope::ConsoleUser(user.access.clone());
-    let part = query(&console.search, move |index, behind| {
-        (behind == 0).then(|| index.csv(&scope, &filter, &after, language)).transpose()
-    });
-    let QueryResult { found, unindexed_entries: behind, .. } = part.await?;
-    let (csv, next) = found.unwrap_or_default();
+    let part = crate::search::csv(&console.search, scope, filter, after, language);
+    let QueryResult { found: (csv, next), unindexed_entries: behind, .. } = part.await?;
     Ok(CsvPart { csv, next, behind })
 }
 

@@ -81,6 +81,13 @@ pub struct Login {
 }
 
 impl ConsoleUser {
+    /// The prices of the assets that a response shows. The others may belong to another tenant.
+    pub fn prices(&self, is_shown: impl Fn(&str) -> bool) -> Option<tally_search_index::PriceList> {
+        let mut prices = tally_search_index::PriceList::from(self.bundle.prices()?);
+        prices.listed.retain(|asset, _| is_shown(asset));
+        Some(prices)
+    }
+
     /// Fails if the user may not open this screen.
     pub fn check_access(&self, screen: Screen) -> Result<(), ApiError> {
         if self.access.can_open(screen) { Ok(()) } else { Err(Reason::Acl.into()) }

@@ -75,7 +75,7 @@ fn payment(n: u64, details: RequestDetails) -> RequestDetails {
     let payout = |asset: &str, amount, to, payee| {
         let asset = Some(asset.into());
         let amount = Some(amount);
-        Payout { asset, amount, contract: None, item: None, units: 0.into(), to, payee }
+        Payout { asset, amount, contract: None, item: None, units: 0.into(), to, payee, is_funding: false }
     };
     let amount = format!("{}.{:02}", n * 7_919 % 100_000, n % 100);
     let to = format!("0x{}", hex(n % PAYEES, 40));

@@ -4,16 +4,15 @@
 //! events that were logged after the report's checkpoint are subtracted.
 
 use super::Period;
+use super::money::{ALL, Group, Payments};
 use crate::conditions::Conditions;
 use crate::error::ActivityError;
+use crate::particulars::Particulars;
 use crate::search::Scope;
 use crate::totals::{DAY_MS, Paid, Sign};
 use rusqlite::{Connection, Row, params_from_iter};
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
-
-/// Stands for the key in a total over several keys.
-pub(super) const ALL_KEYS: &str = "*";
 
 /// Events that are counted together.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -24,9 +23,6 @@ pub(super) struct EventGroup {
     pub(super) actor: String,
     pub(super) detail: String,
 }
-
-/// Payments by tenant, key, asset and state, in that order.
-pub(super) type Payments = BTreeMap<[String; 4], Paid>;
 
 /// Whether to read further rows.
 type Visited = Result<ControlFlow<()>, ActivityError>;
@@ -40,6 +36,8 @@ pub(super) struct Change {
     pub(super) key: Option<String>,
     pub(super) actor: String,
     pub(super) detail: String,
+    /// Who asked for it, if this node has the request and the reader may see it.
+    pub(super) requester: Option<String>,
 }
 
 /// The events that a report covers.
@@ -94,9 +92,9 @@ impl<'a> Figures<'a> {
         Ok(is_complete.then_some(payments))
     }
 
-    /// The payments of each tenant, with [`ALL_KEYS`] as the key.
+    /// The payments of each tenant, with [`ALL`] as the key.
     pub(super) fn payments_by_tenant(&self) -> Result<Payments, ActivityError> {
-        let mut payments = self.sum_payments(&self.fewest_totals(), &format!("'{ALL_KEYS}'"), usize::MAX)?;
+        let mut payments = self.sum_payments(&self.fewest_totals(), &format!("'{ALL}'"), usize::MAX)?;
         payments.retain(|_, paid| paid.count > 0);
         Ok(payments)
     }
@@ -108,17 +106,23 @@ impl<'a> Figures<'a> {
             if payments.len() > rows_max { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         };
         for level in levels {
-            let select = format!("count, amount, tenant, {key}, asset, state FROM payment_total");
+            let select = format!("count, amount, tenant, {key}, asset, state, flow FROM payment_total");
             self.read_totals(&select, *level, "AND count > 0", |row| {
-                let label = [row.get(2)?, row.get(3)?, row.get(4)?, row.get(5)?];
-                payments.entry(label).or_default().apply(Sign::Plus, Paid::read(row)?);
+                let [tenant, key, asset, state] = [row.get(2)?, row.get(3)?, row.get(4)?, row.get(5)?];
+                payments
+                    .entry(Group { tenant, key, asset, state, flow: row.get(6)? })
+                    .or_default()
+                    .apply(Sign::Plus, Paid::read(row)?);
                 Ok(flow(&payments))
             })?;
         }
         for (sign, condition) in self.corrections() {
-            self.read_rows(&format!("tenant, {key}, state, particulars FROM signature"), &condition, "", |row| {
-                for (asset, paid) in Paid::by_asset(row.get(3)?)? {
-                    payments.entry([row.get(0)?, row.get(1)?, asset, row.get(2)?]).or_default().apply(sign, paid);
+            self.read_rows(&format!("tenant, {key}, booked, particulars FROM signature"), &condition, "", |row| {
+                let Particulars { totals, .. } = row.get(3)?;
+                for total in totals.iter().filter(|total| total.flow.is_payment()) {
+                    let [tenant, key, state] = [row.get(0)?, row.get(1)?, row.get(2)?];
+                    let group = Group { tenant, key, asset: total.asset.clone(), state, flow: total.flow };
+                    payments.entry(group).or_default().apply(sign, Paid::of(total)?);
                 }
                 Ok(flow(&payments))
             })?;
@@ -131,14 +135,17 @@ impl<'a> Figures<'a> {
         let Self { since, until, entries, .. } = self;
         let mut conditions = Conditions::default();
         let visible = conditions.visibility(self.scope, "event");
+        let sees_requester = conditions.visibility(self.scope, "requester");
         let sql = format!(
-            "SELECT leaf, time, kind, key, who, detail FROM event INDEXED BY event_without_request
+            "SELECT leaf, time, kind, key, who, detail,
+                    (SELECT who FROM requester WHERE requester.leaf = event.leaf AND {sees_requester})
+             FROM event INDEXED BY event_without_request
              WHERE seq IS NULL AND time >= {since} AND time < {until} AND leaf < {entries}
              AND ({visible} OR key IS NULL AND tenant IS NULL) ORDER BY time, rowid"
         );
         self.read(&sql, &conditions, |row| {
-            let (entry, time, kind, key, actor, detail) = row.try_into()?;
-            visit(Change { entry, time, kind, key, actor, detail });
+            let (entry, time, kind, key, actor, detail, requester) = row.try_into()?;
+            visit(Change { entry, time, kind, key, actor, detail, requester });
             Ok(ControlFlow::Continue(()))
         })
     }

@@ -1,6 +1,7 @@
 //! Renders a report as one printable HTML file, without scripts or external resources.
 
-use super::{Report, Table};
+use super::{Table, in_reading_order};
+use crate::language::Language;
 use std::collections::BTreeMap;
 
 const STYLE: &str = "body{font:15px/1.45 system-ui,sans-serif;max-width:60rem;margin:2rem auto;padding:0 \
@@ -8,19 +9,17 @@ const STYLE: &str = "body{font:15px/1.45 system-ui,sans-serif;max-width:60rem;ma
      .6rem .3rem 0;border-bottom:1px solid \
      #8886}td{white-space:pre-wrap}#roots td+td,#payments td:nth-child(3){overflow-wrap:anywhere;min-width:6rem}svg{width:10rem;height:.7rem;margin-right:.5rem;fill:#c2570c}";
 
-impl Report {
-    /// The whole file.
-    pub fn html(&self) -> String {
-        let title = escaped(&self.title);
-        let tables = self.tables.iter().map(table).collect::<String>();
-        format!(
-            "<!doctype html>\n<html lang=\"{}\"><meta charset=\"utf-8\">\
-             <meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; style-src 'unsafe-inline'\">\
-             <meta name=\"viewport\" content=\"width=device-width\"><meta name=\"color-scheme\" content=\"light dark\">\
-             <title>{title}</title><style>{STYLE}</style>\n<main><h1>{title}</h1>\n{tables}</main></html>\n",
-            self.language.tag()
-        )
-    }
+/// The whole file.
+pub fn html(title: &str, tables: &[Table], language: Language) -> String {
+    let title = escaped(title);
+    let tables = in_reading_order(tables).map(table).collect::<String>();
+    format!(
+        "<!doctype html>\n<html lang=\"{}\"><meta charset=\"utf-8\">\
+         <meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; style-src 'unsafe-inline'\">\
+         <meta name=\"viewport\" content=\"width=device-width\"><meta name=\"color-scheme\" content=\"light dark\">\
+         <title>{title}</title><style>{STYLE}</style>\n<main><h1>{title}</h1>\n{tables}</main></html>\n",
+        language.tag()
+    )
 }
 
 /// The columns of the table `payments` that hold the asset and the amount.
@@ -51,7 +50,7 @@ fn table(table: &Table) -> String {
     let cells = |row: &[String]| row.iter().enumerate().map(|one| cell(row, one)).collect::<String>();
     let mut parts = vec![format!("<h2>{}</h2>\n", escaped(&table.title))];
     if !table.rows.is_empty() {
-        parts.push(format!("<table id=\"{}\"><thead><tr>", table.id));
+        parts.push(format!("<table id=\"{}\"><thead><tr>", escaped(&table.id)));
         parts.extend(table.columns.iter().map(|column| format!("<th scope=\"col\">{}", escaped(column))));
         parts.push("<tbody>".into());
         parts.extend(table.rows.iter().map(|row| format!("<tr>{}</tr>\n", cells(row))));

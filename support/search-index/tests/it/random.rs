@@ -1,6 +1,6 @@
 //! Compares reports and text searches of seeded random logs with a direct count of their events.
 
-use super::{DAY_MS, VENDOR, console_user, payout};
+use super::{DAY_MS, VENDOR, console_user, payout, shown};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use tally_domain::{Digest, RequestId, UnixMillis};
@@ -12,10 +12,10 @@ const DAYS: u64 = 5;
 /// Characters that mean something in an FTS5 query, and some that take several bytes.
 const ALPHABET: [char; 8] = ['a', 'B', '"', '*', ' ', '\'', 'ü', '租'];
 
-struct Random(Digest);
+pub struct Random(pub Digest);
 
 impl Random {
-    fn below(&mut self, end: u64) -> u64 {
+    pub fn below(&mut self, end: u64) -> u64 {
         self.0 = Digest::of(&self.0.0);
         u64::from_be_bytes(self.0.0[..8].try_into().unwrap()) % end
     }
@@ -118,7 +118,7 @@ fn scopes() -> [(Scope, IsVisible); 4] {
 impl Log {
     fn report(&self, scope: &Scope, period: Period, size: u64, key_rows: KeyRows) -> Report {
         let root = LogRoot { node: "node-1".parse().unwrap(), size, root: Digest([1; 32]), checkpoint: String::new() };
-        self.index.report(scope, period, &root, Language::English, key_rows).unwrap()
+        self.index.report(scope, period, &root, &shown(Language::English), key_rows).unwrap()
     }
 
     /// The rows of the summary and of the payments. `key` replaces each payment's key.

@@ -1,6 +1,6 @@
 //! Tests what the console's screens ask of the index: kinds, filter choices, outflow and card forwards.
 
-use super::{DAY_MS, VENDOR, console_user, found, payout, user_access};
+use super::{DAY_MS, VENDOR, console_user, found, payout, shown, user_access};
 use serde_json::{Value, json};
 use tally_domain::{Digest, RequestId, UnixMillis};
 use tally_events::{Kind, RequestDetails, RequestKind};
@@ -137,13 +137,13 @@ fn entries_keep_payments_consolidations_and_allowances_apart() {
 #[test]
 fn csv_has_the_fee_once_and_a_consolidation_in_its_own_column() {
     let world = mixed();
-    let csv = |language| world.index.csv(&Scope::All, &Filter::default(), "", language).unwrap().0;
+    let csv = |language| world.index.csv(&Scope::All, &Filter::default(), "", &shown(language)).unwrap().0;
     let english = csv(Language::English);
     let columns = |key: &str, wanted: &[usize]| -> Vec<String> {
         let rows = english.lines().filter(|row| row.contains(key)).map(|row| row.split(',').collect::<Vec<_>>());
         rows.map(|row| wanted.iter().map(|column| row[*column]).collect::<Vec<_>>().join(",")).collect()
     };
-    assert!(english.lines().all(|row| row.split(',').count() == 24), "{english}");
+    assert!(csv::Reader::from_reader(english.as_bytes()).records().all(|row| row.unwrap().len() == 36), "{english}");
     assert_eq!(columns("Time", &[7, 15, 18, 22]), [r#""Amount","Transaction","Chain","Internal amount""#]);
     let batch = [r#"0.1,"Base","eip155:8453",0.002,"ETH""#, r#"0.2,"Base","eip155:8453",,"#];
     assert_eq!(columns(&"01".repeat(16), &[7, 18, 19, 20, 21]), batch);
@@ -277,7 +277,7 @@ fn a_report_tells_a_refresh_from_a_reshare_and_leaves_out_consolidations() {
     }
     let root = LogRoot { node: "node-1".parse().unwrap(), size: 99, root: Digest([1; 32]), checkpoint: String::new() };
     let period = Period { since: UnixMillis(0), until: UnixMillis(DAY_MS) };
-    let report = world.index.report(&Scope::All, period, &root, Language::Chinese, KeyRows::All).unwrap();
+    let report = world.index.report(&Scope::All, period, &root, &shown(Language::Chinese), KeyRows::All).unwrap();
     let table = |id| report.tables.iter().find(|table| table.id == id).unwrap();
     let column = |rows: &[Vec<String>], n: usize| rows.iter().map(|row| row[n].clone()).collect::<Vec<_>>();
     assert_eq!(column(&table("keys").codes, 1), ["key.refreshed", "key.reshared"]);
@@ -295,9 +295,125 @@ fn a_report_lists_an_export_after_its_retention_and_no_forward() {
     let root = LogRoot { node: "node-1".parse().unwrap(), size: 2, root: Digest([1; 32]), checkpoint: String::new() };
     let period = Period { since: UnixMillis(0), until: UnixMillis(DAY_MS) };
     let listed = |scope| {
-        let report = world.index.report(&scope, period, &root, Language::English, KeyRows::All).unwrap();
+        let report = world.index.report(&scope, period, &root, &shown(Language::English), KeyRows::All).unwrap();
         report.tables.into_iter().find(|table| table.id == "keys").unwrap().codes
     };
     assert_eq!(listed(Scope::All), [["1970-01-01 00:00:00", "export.started", "cards", "psp", "0"]]);
     assert!(listed(Scope::Tenant("other".parse().unwrap())).is_empty());
+}
+
+const LOOKALIKE: &str = "0x70990000000000000000000000000000000079c8";
+
+fn to(address: &str, nonce: u8, amount: &str) -> RequestDetails {
+    RequestDetails { payouts: vec![payout(amount, address, "")], ..payment(nonce, &[]) }
+}
+
+fn allowance_for(address: &str, nonce: u8, amount: &str) -> RequestDetails {
+    let mut details = payment(nonce, &[]);
+    details.side_effects.allowances = vec![payout(amount, address, "")];
+    details
+}
+
+impl World {
+    /// The warnings for request `n`, which this adds if it is new.
+    fn warnings(&mut self, n: u8, details: RequestDetails) -> Value {
+        let files = [
+            ("bundle.toml", "version = 1\nedition = 5"),
+            ("policy.cedar", ""),
+            ("assets.toml", include_str!("../../../../policy/examples/exchange/assets.toml")),
+            ("roster.toml", include_str!("../../../../policy/examples/exchange/roster.toml")),
+        ];
+        let files: tally_policy::Files = files.map(|(path, text)| (path.into(), text.into())).into();
+        self.add(n, HOT, Kind::Submitted, json!({}), details);
+        json!(self.index.warnings(&self.entry(&Scope::All, n), &tally_policy::Bundle::load(&files).unwrap()).unwrap())
+    }
+}
+
+#[test]
+fn only_a_payment_that_counts_makes_its_payee_known() {
+    let mut world = World::new();
+    let pending = || to(VENDOR, 99, "4000");
+    world.sign(1, HOT, to(VENDOR, 1, "0"));
+    world.sign(2, HOT, allowance_for(VENDOR, 2, "0"));
+    world.sign(3, HOT, to(VENDOR, 3, "5"));
+    world.report(3, "failed");
+    assert_eq!(world.warnings(99, pending())["first"], json!([VENDOR]));
+
+    // Requests 4 and 5 are two versions of one payment.
+    for (n, nonce, amount) in [(4, 4, "10"), (5, 4, "10"), (6, 6, "0.5")] {
+        world.sign(n, HOT, to(VENDOR, nonce, amount));
+    }
+    let warnings = world.warnings(99, pending());
+    assert_eq!(warnings["first_count"], 0);
+    assert_eq!(warnings["paid"], json!([{ "address": VENDOR, "asset": "USDC", "count": 2, "amount": "10.5" }]));
+}
+
+#[test]
+fn every_party_that_gains_is_compared_with_every_signed_address() {
+    let mut world = World::new();
+    world.sign(1, HOT, to(VENDOR, 1, "0"));
+    world.report(1, "failed");
+
+    let funding =
+        RequestDetails { payouts: vec![Payout { is_funding: true, ..payout("5", LOOKALIKE, "") }], ..payment(2, &[]) };
+    let mut through_a_safe = payment(3, &[]);
+    through_a_safe.side_effects.uncounted = vec![payout("5", LOOKALIKE, "")];
+    for (n, details) in (2..).zip([funding, through_a_safe, allowance_for(LOOKALIKE, 4, "5"), to(LOOKALIKE, 5, "5")]) {
+        let warnings = world.warnings(n, details);
+        assert_eq!(
+            (&warnings["alike"], &warnings["first"]),
+            (&json!([[LOOKALIKE, VENDOR]]), &json!([LOOKALIKE])),
+            "{n}"
+        );
+    }
+    assert_eq!(world.warnings(6, allowance_for(LOOKALIKE, 6, "0"))["first_count"], 0, "a revocation");
+
+    world.sign(4, HOT, RequestDetails::default());
+    let warnings = world.warnings(7, allowance_for(LOOKALIKE, 7, "9"));
+    assert_eq!(
+        (&warnings["first_count"], &warnings["paid"]),
+        (&json!(0), &json!([])),
+        "a spender that had an allowance"
+    );
+}
+
+#[test]
+fn csv_has_card_amounts_allowances_verdicts_and_what_it_lacks() {
+    let mut world = mixed();
+    let charge = json!({ "route": "charge", "amount": "40.00", "currency": "EUR" });
+    world.add(7, ["acme", "cards"], Kind::ForwardSent, charge, RequestDetails::default());
+    let burst =
+        tally_policy::RiskVerdict { provider: "behaviour".into(), verdict: Some("burst".into()), ..Default::default() };
+    world.sign(8, HOT, RequestDetails { risks: vec![burst], ..payment(8, &["1"]) });
+    let mut presentation = shown(Language::English);
+    presentation.coverage.witness = true;
+    presentation.coverage.downtimes = vec![tally_search_index::Downtime { since: 0, until: DAY_MS }];
+
+    let (text, _) = world.index.csv(&Scope::All, &Filter::default(), "", &presentation).unwrap();
+    let rows: Vec<std::collections::BTreeMap<String, String>> =
+        csv::Reader::from_reader(text.as_bytes()).deserialize().map(Result::unwrap).collect();
+    let column =
+        |name: &str| rows.iter().map(|row| row[name].as_str()).filter(|cell| !cell.is_empty()).collect::<Vec<_>>();
+    assert_eq!((column("Card amount"), column("Allowance")), (vec!["40.00"], vec!["unlimited"]));
+    assert_eq!(column("Risk verdict"), ["behaviour: burst"]);
+    let [gaps] = column("May lack")[..] else { panic!("{text}") };
+    assert!(gaps.contains("witness") && gaps.contains("1970-01-01 00:00:00 – 1970-01-02 00:00:00"), "{gaps}");
+}
+
+#[test]
+fn a_report_names_who_asked_for_a_freeze_only_to_those_who_see_the_request() {
+    let mut world = World::new();
+    let details = RequestDetails { person: Some("alice".into()), ..RequestDetails::default() };
+    world.add(1, HOT, Kind::Submitted, json!({ "action": "freeze", "client": "ops-1", "intent": "aa" }), details);
+    world.add(1, ["", ""], Kind::Frozen, json!({ "by": "node-1", "intent": "aa" }), RequestDetails::default());
+    world.index.prune(2..2).unwrap();
+
+    let root = LogRoot { node: "node-1".parse().unwrap(), size: 2, root: Digest([1; 32]), checkpoint: String::new() };
+    let period = Period { since: UnixMillis(0), until: UnixMillis(DAY_MS) };
+    let detail = |tenant: &str| {
+        let scope = Scope::Tenant(tenant.parse().unwrap());
+        let report = world.index.report(&scope, period, &root, &shown(Language::English), KeyRows::All).unwrap();
+        report.tables.iter().find(|table| table.id == "keys").unwrap().rows[0][3].clone()
+    };
+    assert_eq!([detail("acme"), detail("globex")], ["alice (ops-1), node-1", "node-1"]);
 }

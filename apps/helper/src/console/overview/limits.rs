@@ -97,13 +97,12 @@ fn show(bundle: &Bundle, Usage { limit, bucket }: &Usage<'_>) -> ShownBucket {
         max: limit.max.to_string(),
         decimals: limit.decimals,
         window: limit.window_ms,
-        payee: fields.get("to").and_then(|to| payee_name(bundle, to)),
+        payee: fields.get("to").and_then(|to| payee_name(bundle, fields.get("key"), to)),
         fields,
     }
 }
 
-fn payee_name(bundle: &Bundle, address: &str) -> Option<String> {
-    let similar = bundle.listed_lookalikes(&BTreeSet::from([tally_policy::lookalike_key(address)?]));
-    let is_same = |listed: &str| listed == address || address.starts_with("0x") && listed.eq_ignore_ascii_case(address);
-    similar.into_iter().find(|payee| is_same(&payee.address))?.name
+/// A bucket that several keys share has no name, because a name counts only for the keys that use its list.
+fn payee_name(bundle: &Bundle, key: Option<&String>, address: &str) -> Option<String> {
+    bundle.payee_name(&key?.parse().ok()?, address).map(String::from)
 }
