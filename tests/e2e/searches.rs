@@ -1,9 +1,11 @@
-//! Searches, which the console process answers, on a node that needs this process for nothing else.
+//! Searches and reports, which the console process answers.
 
 use crate::archive_reads::start;
+use crate::harness::admins;
 use crate::harness::cluster::Cluster;
 use crate::harness::requests::*;
 use crate::harness::wait::{wait_for, wait_until};
+use serde_json::{Value, json};
 use tally_proto::v1::RequestFilter;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -43,4 +45,35 @@ async fn a_list_needs_no_helper_and_an_unused_index_is_pruned() {
     cluster.enable_archive(0, Some("1s"));
     start(&mut cluster, &[0]).await;
     wait_until("the payment leaves the index", async || !has_payments()).await;
+}
+
+/// The first row of the totals in the output of `tally report --json`.
+fn paid(report: &Value) -> String {
+    let totals = report["tables"].as_array().unwrap().iter().find(|table| table["id"] == "totals").unwrap();
+    totals["rows"][0].to_string()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_names_its_downtime_and_the_report_has_what_it_missed() {
+    let mut cluster = Cluster::start().await;
+    create_hot(&cluster.at(0)).await;
+    sign(&cluster.at(0), pay(0, 100)).await.unwrap();
+    cluster.stop(0);
+    let missed_at = admins::now();
+    sign(&cluster.at(1), pay(1, 23)).await.unwrap();
+
+    let without_a_signer = cluster.run_json(0, "tally report --since 1d");
+    assert_eq!(without_a_signer["payments_complete"], false);
+    assert_eq!(without_a_signer["unread"], json!(["node-1"]));
+
+    start(&mut cluster, &[0]).await;
+    let listed = cluster.at(0).search_signed(RequestFilter::default(), 10, None).await.unwrap();
+    let downtimes = listed.coverage.unwrap().downtimes;
+    assert!(downtimes.iter().any(|down| down.contains(&missed_at)), "{downtimes:?}");
+
+    let merged = cluster.run_json(0, "tally report --since 1d");
+    assert_eq!(merged["payments_complete"], true);
+    assert!(paid(&merged).contains("\"123\""), "{merged}");
+    cluster.run_json(0, "tally report --since 1d --by-signature --out all.csv");
+    assert_eq!(std::fs::read_to_string(cluster.file("all.csv")).unwrap().lines().count(), 3);
 }

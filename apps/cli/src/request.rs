@@ -95,8 +95,9 @@ impl Request {
                     }
                     None => document,
                 };
-                let mut lines = vec![detailed_text(&request, details.as_ref())];
-                lines.extend(unsigned_lines(client, &request).await);
+                let Unsigned { reasons, facts } = unsigned_lines(client, &request).await;
+                let mut lines = vec![detailed_text(&request, details.as_ref(), reasons)];
+                lines.extend(facts);
                 if is_in_doubt {
                     lines.push(field("in doubt", "the card may have been charged; ask the processor"));
                     document = merge(document, json!({ "in_doubt": true }));
@@ -166,12 +167,27 @@ fn render_cancel_plan(request: &RequestInfo, caller: &ClientId) -> CommandOutput
     CommandOutput::success(format!("{headline}\n{}", request_text(request)), merge(to_json(request), plan))
 }
 
-/// The facts that the summary of a pending request lacks.
-async fn unsigned_lines(client: &Client, request: &RequestInfo) -> Vec<String> {
-    let RequestState::AwaitingApproval(Some(_)) = &request.state else { return Vec::new() };
+/// The lines about a pending request that approvers do not sign.
+#[derive(Default)]
+struct Unsigned {
+    /// Why it waits.
+    reasons: Vec<String>,
+    /// The facts that its summary lacks.
+    facts: Vec<String>,
+}
+
+async fn unsigned_lines(client: &Client, request: &RequestInfo) -> Unsigned {
+    let RequestState::AwaitingApproval(Some(_)) = &request.state else { return Unsigned::default() };
     match client.pending_details(request.request_id).await {
-        Ok(details) => approve::unsigned_lines(&details.unsigned_facts, details.request.node.as_str()),
-        Err(error) => vec![field("NOT SIGNED", format!("any facts that the text lacks are not known: {error}"))],
+        Ok(details) => Unsigned {
+            reasons: details.reasons.iter().flat_map(approve::reason_lines).collect(),
+            facts: approve::unsigned_lines(&details.unsigned_facts, details.request.node.as_str()),
+        },
+        Err(error) => {
+            let unknown =
+                field("NOT SIGNED", format!("any warnings or facts that the text lacks are not known: {error}"));
+            Unsigned { reasons: Vec::new(), facts: vec![unknown] }
+        }
     }
 }
 
@@ -211,11 +227,12 @@ fn explain_state(state: &RequestState) -> Option<&'static str> {
 }
 
 fn request_text(r: &RequestInfo) -> String {
-    detailed_text(r, None)
+    detailed_text(r, None, Vec::new())
 }
 
-fn detailed_text(r: &RequestInfo, details: Option<&RequestDetails>) -> String {
+fn detailed_text(r: &RequestInfo, details: Option<&RequestDetails>, why_it_waits: Vec<String>) -> String {
     let mut lines = vec![format!("request {}", r.request_id), field("state", state_text(r))];
+    lines.extend(why_it_waits);
     lines.extend(explain_state(&r.state).map(|sentence| field("reason", sentence)));
     lines.extend(list::forward_outcome_line(r, details));
     if let Some((outcome, transaction)) = details.and_then(|details| list::reported_outcome(r, details)) {
@@ -344,7 +361,7 @@ mod tests {
         let request = request(RequestState::Completed(None));
         let text = |state: &str| {
             let details = RequestDetails { state: state.into(), transaction: "0xabc".into(), ..Default::default() };
-            detailed_text(&request, Some(&details))
+            detailed_text(&request, Some(&details), Vec::new())
         };
         assert!(text("unpaid").contains(&field("outcome", "unpaid, as reported by a client")));
         assert!(text("final").contains(&field("transaction", "0xabc")));

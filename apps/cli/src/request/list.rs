@@ -10,6 +10,7 @@ use tally_client::{Client, ClientError, Code, Indexed, RequestDetails, RequestFi
 use tally_domain::approval::APPROVAL_WINDOW_MAX_MS;
 use tally_domain::time::parse_duration;
 use tally_domain::{Action, UnixMillis};
+use tally_search_index::{Coverage, Downtime, Language};
 
 /// The maximum page size, which the nodes also enforce.
 const PAGE_MAX: u32 = 200;
@@ -30,6 +31,9 @@ pub struct List {
     /// List only requests made up to this time. A date includes that whole day.
     #[arg(long, value_name = "WHEN", value_parser = until)]
     until: Option<UnixMillis>,
+    /// List only signed requests, and apply --since and --until to the time of their signature.
+    #[arg(long)]
+    by_signature: bool,
     /// List only requests with a payment of this amount or range, such as 2500, 100..500, 1000.. or ..0.05.
     ///
     /// Amounts are decimal numbers in the asset's main unit, such as ETH rather than wei.
@@ -85,23 +89,62 @@ pub async fn when_indexed<T>(
     }
 }
 
-/// Warns if a list that starts at `since` reaches back to requests that the node may lack.
-pub fn warn_if_incomplete(out: Printer, since: Option<UnixMillis>, complete_since: Option<UnixMillis>) {
-    if let Some(time) = complete_since.filter(|_| since <= complete_since) {
-        out.note(&format!(
-            "the list is complete only from {}; older requests are archived (`tally events --since` reads them), or \
-             this machine is new or was restored (ask another node)",
-            utc(time)
-        ));
+/// What one node's answers may lack.
+#[derive(Default)]
+pub struct Gaps {
+    pub complete_since: Option<UnixMillis>,
+    pub coverage: Option<Coverage>,
+}
+
+impl Gaps {
+    /// Adds what one more answer says.
+    pub fn add<T>(&mut self, answer: &Indexed<T>) {
+        self.complete_since = self.complete_since.max(answer.complete_since);
+        self.coverage = answer.coverage.clone().map(for_warnings).or(self.coverage.take());
+    }
+
+    /// Warns about the gaps from `since` on.
+    pub fn warn(&self, out: Printer, since: Option<UnixMillis>) {
+        if let Some(time) = self.complete_since.filter(|_| since <= self.complete_since) {
+            out.note(&format!(
+                "the list is complete only from {}; older requests are archived (`tally events --since` reads them), \
+                 or this machine is new or was restored (ask another node)",
+                utc(time)
+            ));
+        }
+        self.warn_about_coverage(out, since);
+    }
+
+    fn warn_about_coverage(&self, out: Printer, since: Option<UnixMillis>) {
+        let Some(coverage) = self.coverage.clone() else { return };
+        let coverage = coverage.within(since.map(|time| time.0), None);
+        for sentence in coverage.warnings(Language::English) {
+            out.note(&format!("{}: {sentence}", coverage.node).replace(char::is_control, " "));
+        }
+    }
+
+    /// Adds `complete_since_ms` and `coverage` to a command's JSON output, if the node may lack requests.
+    pub fn add_to(&self, mut document: Value) -> Value {
+        if let Some(time) = self.complete_since {
+            document = merge(document, json!({ "complete_since_ms": time.0 }));
+        }
+        if let Some(Coverage { node, witness, downtimes, .. }) = &self.coverage
+            && (*witness || !downtimes.is_empty())
+        {
+            let downtimes: Vec<_> =
+                downtimes.iter().map(|one| json!({ "since_ms": one.since, "until_ms": one.until })).collect();
+            document =
+                merge(document, json!({ "coverage": { "node": node, "witness": witness, "downtimes": downtimes } }));
+        }
+        document
     }
 }
 
-/// Adds `complete_since_ms` to a command's JSON output if the node may lack old requests.
-pub fn with_complete_since(document: Value, complete_since: Option<UnixMillis>) -> Value {
-    match complete_since {
-        Some(time) => merge(document, json!({ "complete_since_ms": time.0 })),
-        None => document,
-    }
+/// A response has `missing_until` only as part of its `complete_since`.
+fn for_warnings(coverage: tally_client::Coverage) -> Coverage {
+    let tally_client::Coverage { node, witness, downtimes, signers, retained_from, .. } = coverage;
+    let downtimes = downtimes.iter().map(|down| Downtime { since: down.start.0, until: down.end.0 }).collect();
+    Coverage { node, witness, downtimes, missing_until: None, retained_from: retained_from.map(|time| time.0), signers }
 }
 
 type RequestRows = Vec<(RequestInfo, Option<RequestDetails>)>;
@@ -109,13 +152,6 @@ type RequestRows = Vec<(RequestInfo, Option<RequestDetails>)>;
 struct Page {
     found: RequestRows,
     next: Option<String>,
-    complete_since: Option<UnixMillis>,
-}
-
-impl From<Indexed<RequestRows>> for Page {
-    fn from(Indexed { found, next, complete_since, .. }: Indexed<RequestRows>) -> Self {
-        Self { found, next, complete_since }
-    }
 }
 
 impl List {
@@ -141,10 +177,9 @@ impl List {
         let limit = usize::try_from(self.limit).unwrap_or(usize::MAX);
         let mut requests = Vec::new();
         let mut page = None;
-        let mut complete_since = None;
+        let mut gaps = Gaps::default();
         while requests.len() < limit {
-            let Page { found, next, complete_since: since } = self.page(client, out, page.as_deref()).await?;
-            complete_since = complete_since.max(since);
+            let Page { found, next } = self.page(client, out, page.as_deref(), &mut gaps).await?;
             requests.extend(found);
             // Stop if the page token does not advance, to avoid looping forever.
             if next.is_none() || next == page {
@@ -152,36 +187,52 @@ impl List {
             }
             page = next;
         }
-        if requests.len() < limit {
-            warn_if_incomplete(out, self.since, complete_since);
-        }
         requests.truncate(limit);
+        match requests.last().filter(|_| requests.len() == limit) {
+            // The list ends at its oldest request, so earlier gaps do not matter.
+            Some((oldest, _)) => gaps.warn_about_coverage(out, Some(oldest.received_at)),
+            None => gaps.warn(out, self.since),
+        }
+
         let text = if requests.is_empty() { "no requests".into() } else { table(&requests) };
         let listed = requests.iter().map(|(request, details)| {
             merge(to_json(request), json!({ "details": details.as_ref().map(details_json) }))
         });
         let document = json!({ "requests": listed.collect::<Vec<_>>() });
-        Ok(CommandOutput::success(text, with_complete_since(document, complete_since)))
+        Ok(CommandOutput::success(text, gaps.add_to(document)))
     }
 
-    async fn page(&self, client: &Client, out: Printer, page: Option<&str>) -> Result<Page, ClientError> {
+    async fn page(
+        &self,
+        client: &Client,
+        out: Printer,
+        page: Option<&str>,
+        gaps: &mut Gaps,
+    ) -> Result<Page, ClientError> {
         let size = self.limit.min(PAGE_MAX);
-        let search = async || client.search_requests(self.filter(), size, page).await;
-        if self.filter() != RequestFilter::default() {
-            return when_indexed(out, search).await.map(Page::from);
+        let search = async || match self.by_signature {
+            true => client.search_signed(self.filter(), size, page).await,
+            false => client.search_requests(self.filter(), size, page).await,
+        };
+        let mut read = |answer: Indexed<RequestRows>| {
+            gaps.add(&answer);
+            Page { found: answer.found, next: answer.next }
+        };
+        if self.by_signature || self.filter() != RequestFilter::default() {
+            return when_indexed(out, search).await.map(read);
         }
         match search().await {
             Ok(response) => {
                 if response.behind > 0 {
                     out.note("amounts and payees are missing until the node has indexed its audit log");
                 }
-                Ok(response.into())
+                Ok(read(response))
             }
             // Nodes of version 0.1 do not implement search.
             Err(ClientError::Status { code: Code::Unimplemented, .. }) => {
                 let response = client.requests(size, page).await?;
                 let found = response.requests.into_iter().map(|request| (request, None)).collect();
-                Ok(Page { found, next: response.next, complete_since: None })
+                Ok(Page { found, next: response.next })
             }
             Err(error) => Err(error),
         }

@@ -14,7 +14,7 @@ use tally_domain::text;
 /// The maximum file size. It fits the largest PSBT as line-wrapped hex in UTF-16.
 const FILE_MAX_BYTES: u64 = 5 * PSBT_MAX_BYTES as u64;
 
-/// The maximum size of a file with a Solana transaction (at most 1,232 bytes). It is small because Base58 decoding
+/// The maximum size of a file with a Solana transaction (at most 4,096 bytes). It is small because Base58 decoding
 /// takes quadratic time.
 const SOLANA_FILE_MAX_BYTES: u64 = 16 * 1024;
 
@@ -124,8 +124,8 @@ fn parse_solana(file: Vec<u8>) -> Result<(Vec<u8>, Encoding), String> {
     if file.starts_with(PSBT_MAGIC) || file.starts_with(b"cHNidP") {
         return Err("this is a Bitcoin PSBT; pass it with --psbt".into());
     }
-    let not_found = "the file contains no Solana transaction (legacy or version 0): expected binary, Base64, Base58 \
-         or hex, of at most 1,232 bytes, with nothing after it";
+    let not_found = "the file contains no Solana transaction: expected binary, Base64, Base58 or hex, of at most \
+         1,232 bytes or 4,096 in version 1, with nothing after it";
     let words = words(&file).map_err(|why| format!("{not_found} ({why})"))?;
     // The transaction may follow a short title, so try each of the first 32 words as its start.
     let texts = (0..words.len().min(32)).map(|title_words| words.get(title_words..).unwrap_or_default().concat());
