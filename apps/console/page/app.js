@@ -148,6 +148,11 @@ var activity = {
   "find chain": ["Chain", "链"],
   "find asset": ["Asset", "资产"],
   "find state": ["State", "状态"],
+  "find dates": ["Dates refer to", "日期依据"],
+  activityOfRequest: ["The request", "请求时间"],
+  activityOfSignature: ["The signature", "签名时间"],
+  activitySignedAt: ["Signed at", "签名时间"],
+  activityFunding: ["{0} (funding)", "{0}（注资）"],
   "find since": ["Start date", "开始日期"],
   "find until": ["End date", "结束日期"],
   "find least": ["Min. amount", "最小金额"],
@@ -160,8 +165,8 @@ var activity = {
   foundMore: ["Showing the latest {0}", "显示最新的 {0} 项"],
   nothingFound: ["No matches in this tab", "此标签页中没有匹配结果"],
   completeSince: [
-    "Searches and CSV exports are complete from {0}. Older requests are archived, or this node is new or was restored.",
-    "搜索和 CSV 导出涵盖 {0} 起的全部请求。更早的请求已归档，或此节点是新节点或曾被恢复。"
+    "Searches and CSV exports are complete from {0}. Older requests are archived.",
+    "搜索和 CSV 导出涵盖 {0} 起的全部请求。更早的请求已归档。"
   ],
   indexing: ["The node is indexing its audit log. Entries remaining: {0}.", "节点正在为日志建立索引：还剩 {0} 条。"],
   activityFilters: ["Filters", "筛选"],
@@ -250,6 +255,7 @@ var activity = {
   "state signed": ["Signed", "已签名"],
   "state signed only": ["Signed, not reported as sent", "已签名，未报告发送"],
   "state sent": ["Sent", "已发送"],
+  "state replaced": ["Replaced, not counted", "已被替换，不计入"],
   "state final": ["Confirmed", "已确认"],
   "state unpaid": ["Failed or replaced", "已失败或被替换"],
   "progress sent": ["sent", "已发送"],
@@ -384,6 +390,42 @@ var approvals = {
   ],
   firstPayment: ["This key has never paid this payee.", "此密钥从未向该收款方付款。"],
   firstPayments: ["Payees that this key has never paid: {0}.", "此密钥从未付款过的收款方：{0} 个。"],
+  firstParties: [
+    "Spenders or payees that this key has never paid or given an allowance: {0}.",
+    "此密钥从未付款或授权过的被授权方或收款方：{0} 个。"
+  ],
+  paidBefore: ["Paid before", "此前付款"],
+  paidOnce: ["{1} payment of {0}", "{1} 笔，{0}"],
+  paidTimes: ["{1} payments, {0} in all", "{1} 笔，共 {0}"],
+  approvalNote: ["Client’s note", "客户端备注"],
+  whyRule: ["Rule {0} requires approval by {1}.", "规则 {0} 要求 {1}批准。"],
+  whyLimit: [
+    "This passes the {0} in {1} that limit {2} allows without approval. {3} is used.",
+    "限额 {2} 规定每 {1}无需审批的上限为 {0}，已用 {3}，此请求将超出上限。"
+  ],
+  whyAsked: ["The client has asked for approval.", "客户端主动申请了审批。"],
+  riskFlagged: ["Flagged", "风控标记"],
+  riskVerdict: ["Risk verdict", "风控结论"],
+  riskScore: ["score {0}", "评分 {0}"],
+  riskSays: ["The risk provider {0} says “{1}”.", "风控服务商 {0} 的结论是“{1}”。"],
+  riskSilent: ["The request has no valid verdict of the risk provider {0}.", "此请求没有风控服务商 {0} 的有效结论。"],
+  "risk usual": ["The payment fits this key's history.", "此付款符合该密钥的历史规律。"],
+  "risk burst": [
+    "The key has recently paid far more than usual, or the provider's history of it is incomplete.",
+    "该密钥近期的付款远超平常，或风控服务掌握的历史不完整。"
+  ],
+  "risk large": [
+    "The amount is unknown, or far above the usual amounts of this payee or key.",
+    "金额未知，或远高于该收款方或密钥平常的金额。"
+  ],
+  "risk new-payee": [
+    "The key has no established history of paying this payee.",
+    "该密钥与此收款方还没有稳定的付款记录。"
+  ],
+  "risk lookalike": [
+    "The payee is new, and its address resembles that of a known payee.",
+    "这是新的收款方，且其地址与某个已知收款方相似。"
+  ],
   payeeUnchecked: [
     "This node cannot yet check whether the payee is new or resembles another address.",
     "本节点暂时无法判断收款方是否为首次付款或与其他地址相似。"
@@ -438,8 +480,8 @@ var approvals = {
   approvalOwnAddress: ["This key's own address", "此密钥自己的地址"],
   approvalUnsigned: ["Not signed", "未签名的信息"],
   approvalUnsignedWhy: [
-    "This node decoded these facts too. They are not in the text that you sign, because the policy has an edition before 4.",
-    "此节点还解析出以下信息。由于策略的版次低于 4，它们不在您签名的文本中。"
+    "This node decoded these facts too. They are not in the text that you sign, because the policy has an older edition.",
+    "此节点还解析出以下信息。由于策略的版次较旧，它们不在您签名的文本中。"
   ],
   approvalNameInFile: ["Name in the file: ", "文件中的名称："],
   approvalMorePayments: ["Show the remaining payments ({0})", "显示其余 {0} 笔付款"],
@@ -448,7 +490,7 @@ var approvals = {
   approvalToken: ["Token contract", "代币合约"],
   terms: ["Details", "详情"],
   approvalValues: ["Signed values", "签名字段"],
-  approvalNewPayees: ["New payees include", "新收款方包括"],
+  approvalNewPayees: ["New parties include", "新的对方包括"],
   similarAddress: [
     "An address resembles another known address. Compare every character.",
     "有地址与另一个已知地址相似，但并不相同。请逐字核对。"
@@ -741,6 +783,35 @@ var common = {
     "登录后只能查看。每次批准都需要单独验证通行密钥。"
   ],
   loginWithPasskey: ["Log in with a passkey", "使用通行密钥登录"],
+  loginLost: [
+    "The node accepted your login, but its session cookie did not come back. Allow cookies for this address, and check that no proxy removes them.",
+    "节点已接受登录，但没有收到会话 Cookie。请允许此地址使用 Cookie，并确认代理没有将其移除。"
+  ],
+  value: ["Value", "价值"],
+  valueAtLeast: ["at least {0}", "至少 {0}"],
+  valueAt: ["Worth {0} at the policy’s prices of {1}", "按策略中 {1} 的价格计，价值 {0}"],
+  pricesOf: ["Values are at the policy’s prices of {0}.", "价值按策略中 {0} 的价格计算。"],
+  funding: ["Funding of deposit addresses", "向充值地址注资"],
+  gapDown: [
+    "{0} was stopped within these times, and may lack their payments: {1}.",
+    "{0} 曾在以下时段内停机，可能缺少其间的付款：{1}。"
+  ],
+  gapWitness: [
+    "{0} is or was a witness. It may lack every payment that needed no limit and no approval.",
+    "{0} 是（或曾是）见证节点，可能缺少所有不涉及限额和审批的付款。"
+  ],
+  gapJoined: [
+    "{0} is a new or restored machine, and may lack payments before {1}.",
+    "{0} 是新机器或曾被恢复，可能缺少 {1} 之前的付款。"
+  ],
+  gapRemedy: [
+    "For complete figures, run “tally report”, which merges the logs of all signers.",
+    "如需完整数据，请运行“tally report”，它会合并所有签名节点的日志。"
+  ],
+  oneLog: [
+    "This is one node’s log, without what other nodes signed with their own HSMs or while they could not reach it. “tally report” merges the logs of all signers.",
+    "这只是一个节点的日志，不含其他节点用自有 HSM 签名的请求，也不含它们连不上此节点期间签名的请求。“tally report”会合并所有签名节点的日志。"
+  ],
   trialHelp: [
     "This is a development cluster. You do not need a passkey, because the node signs for the user you choose.",
     "这是开发用集群。无需通行密钥，节点会代表所选用户签名。"
@@ -1966,9 +2037,12 @@ var overview = {
   overviewTotal: ["Total", "合计"],
   overviewShowPayments: ["{0} payments in Activity", "在“记录”中查看 {0} 付款"],
   overviewOutflowHelp: [
-    "Payments in this node’s log, by day in {0}. Fees and failed payments are not counted.",
-    "依据本节点的日志，按 {0} 时区的日期统计，不含手续费和失败的付款。"
+    "By the day of the signature in {0}. Funding counts as outflow only when it is paid on. Fees, failed and replaced payments, and undecoded content are not counted.",
+    "按签名日期（{0} 时区）统计。注资再次付出后才计为转出。不含手续费、失败或被替换的付款，以及无法解析的内容。"
   ],
+  overviewIncomplete: ["May lack payments", "可能缺少部分付款"],
+  overviewFunded: ["Also funded: {0}", "另有注资：{0}"],
+  overviewTotalValue: ["In all: {0}", "合计：{0}"],
   overviewNoPayments: ["No payments were signed in {0}", "{0} 没有已签名的付款"],
   overviewNoPaymentsHelp: [
     "A payment appears here when a key that you may see signs it.",
@@ -3763,6 +3837,23 @@ var amount = (value, asset) => h("span", "number", userText(formatAmount(value, 
 var time = (ms) => h("time", { datetime: new Date(ms).toISOString() }, formatTime(ms));
 var timeWithAge = (ms) => [formatRelative(ms), hint(time(ms))];
 
+// src/coverage.ts
+var NAMED_MAX = 3;
+function gaps({ node, witness, downtimes, missing_until }, since = 0) {
+  const all = downtimes.filter(({ until }) => since < until);
+  const named2 = all.slice(-NAMED_MAX).map((one, index) => index === 0 ? { ...one, since: all[0]?.since ?? 0 } : one);
+  const periods = named2.map((one) => `${formatTime(one.since)} – ${formatTime(one.until)}`);
+  return [
+    missing_until !== null && since <= missing_until && t("gapJoined", node, formatTime(missing_until)),
+    witness && t("gapWitness", node),
+    periods.length > 0 && t("gapDown", node, formatList(periods))
+  ].filter((sentence2) => sentence2 !== false);
+}
+var gapNotice = (sentences2) => sentences2.length > 0 && notice(
+  "warn",
+  [...sentences2, t("gapRemedy")].map((sentence2) => h("div", "", sentence2))
+);
+
 // src/activity/words.ts
 var TONES = {
   asked: "warn",
@@ -3799,11 +3890,12 @@ function actionWords(entry) {
   const words = (name2) => tryTranslate(`${tense} ${name2}`, key, subject4);
   return words(`${operation} ${variant}`) ?? words(operation) ?? t("activityUnknownAction", key, operation);
 }
-function amounts({ totals: totals2, allowances }) {
-  const leaving = totals2.filter(({ flow }) => flow !== "internal");
-  if (leaving.length > 0) return leaving.map(money);
-  return totals2.length > 0 ? totals2.map(money) : allowances.map(money);
+function holdings({ totals: totals3, allowances }) {
+  const paid = totals3.filter(({ flow }) => flow !== "internal");
+  if (paid.length > 0) return paid;
+  return totals3.length > 0 ? totals3 : allowances;
 }
+var amounts = (entry) => holdings(entry).map((total) => total.flow === "funding" ? t("activityFunding", money(total)) : money(total));
 function network({ chain, content: content5, operation }) {
   if (chain) return chainName(chain);
   return content5 === "payment_file" ? t("bank") : operation === "forward" ? t("activityCardNetwork") : "";
@@ -3829,8 +3921,8 @@ var count = (value) => groupDigits(String(value));
 
 // src/activity/filters.ts
 var KINDS = ["payment", "admin", "other"];
-var NAMES = ["text", "key", "chain", "asset", "state", "since", "until", "least", "most"];
-var ONLY_FOR_PAYMENTS = ["chain", "asset", "least", "most"];
+var NAMES = ["text", "key", "chain", "asset", "state", "dates", "since", "until", "least", "most"];
+var ONLY_FOR_PAYMENTS = ["chain", "asset", "dates", "least", "most"];
 var NOT_CARRIED_OUT = ["refused", "rejected", "cancelled", "expired", "failed"];
 var STATES = {
   payment: ["waiting", "signed", "sent", "final", "unpaid", ...NOT_CARRIED_OUT, "permitted"],
@@ -3843,9 +3935,10 @@ function linkToActivity(kind, filters) {
   const query = new URLSearchParams([["kind", kind === "payment" ? "" : kind], ...pairs].filter(([, value]) => value));
   return query.size > 0 ? `#activity/${query}` : "#activity";
 }
-var toNodeFilter = (kind, { since, until, ...others }) => ({
+var toNodeFilter = (kind, { dates, since, until, ...others }) => ({
   ...others,
   kind,
+  by_signature: dates === "signature",
   since: since ? Date.parse(`${since}T00:00`) : null,
   until: until ? Date.parse(`${until}T24:00`) : null
 });
@@ -3865,6 +3958,10 @@ var FilterForm = class {
     chain: dropdown([["", t("any")]]),
     asset: dropdown([["", t("any")]]),
     state: dropdown([["", t("any")]]),
+    dates: dropdown([
+      ["", t("activityOfRequest")],
+      ["signature", t("activityOfSignature")]
+    ]),
     since: h("input", { type: "date", max: "9999-12-31", min: "1970-01-02" }),
     until: h("input", { type: "date", max: "9999-12-31", min: "1970-01-02" }),
     least: h("input", { inputmode: "decimal" }),
@@ -3954,9 +4051,9 @@ var Grammar = class {
   }
   rules;
   compiled = /* @__PURE__ */ new Map();
-  shapes(rule) {
-    const shapes = this.rules[rule];
-    if (!shapes) throw new Error(`no rule is named ${rule}`);
+  shapes(rule2) {
+    const shapes = this.rules[rule2];
+    if (!shapes) throw new Error(`no rule is named ${rule2}`);
     return shapes;
   }
   source(pattern2, group) {
@@ -3968,13 +4065,13 @@ var Grammar = class {
     };
     return pattern2.split(SLOT).map(piece).join("");
   }
-  compile(rule) {
-    const compiled = this.compiled.get(rule) ?? this.shapes(rule).map((shape) => ({
+  compile(rule2) {
+    const compiled = this.compiled.get(rule2) ?? this.shapes(rule2).map((shape) => ({
       shape,
       slots: shape[0].split(SLOT).flatMap((text, index) => index % 2 ? [text.replace("?", "")] : []),
       regex: new RegExp(`^${this.source(shape[0], "(")}$`, "s")
     }));
-    this.compiled.set(rule, compiled);
+    this.compiled.set(rule2, compiled);
     return compiled;
   }
   /** Matches the whole of `text` against the first of these rules that has a shape for it. */
@@ -4428,7 +4525,16 @@ var signing = {
   ],
   quote: [["> {text}", "{0}", "{0}"]],
   note: [["note of the client: {text}", "{0}", "{0}"]],
+  refundCondition: [[", if the submitter pays the full gasPrice,", "（若提交者按完整的燃料价格付费）"]],
+  refundReceiver: [
+    ["whoever submits it", "提交该交易的任何人"],
+    ["{address}{called?}", "{0}{1}"]
+  ],
   danger: [
+    [
+      "ALSO PAYS A GAS REFUND of at least {amount}{refundCondition?} to {refundReceiver}",
+      "还会向 {2} 支付至少 {0} 的燃料费退款{1}"
+    ],
     ["EDITION 4 REFUSES THIS CONTENT: {text}", "第 4 版策略格式会拒绝此内容：{0}"],
     [
       "DELEGATECALL: the code of {address}{called?} runs as the Safe itself. It may take all that the Safe has, and change its owners{safeEffect?}",
@@ -4493,7 +4599,8 @@ var signing = {
   asked: [
     [
       "the client asks for approval, so limits with unless_approval_asked do not apply",
-      "客户端主动申请审批，因此只统计未申请审批请求的限额不适用"
+      "客户端主动申请审批，因此只统计未申请审批请求的限额不适用",
+      "the client asks for approval, so the request does not count against the limits for payments without approval"
     ]
   ],
   attestation: [
@@ -5056,6 +5163,41 @@ function sentence(line) {
 var renderLine = (line) => line.kind === "text" ? english(line.text) : sentence(line).map(renderPart);
 var lineText = (line) => sentence(line).map((part) => typeof part === "string" ? part : format(part)).join("");
 
+// src/approvals/reasons.ts
+var quorums = (all) => formatList(all.map(({ persons, group }) => t("quorum", persons, group)));
+var isFlagged = ({ reasons }) => reasons?.risks.some(({ flagged }) => flagged) ?? false;
+function riskSentence({ provider, verdict: verdict2, score, built_in }) {
+  const answer = [verdict2, score !== null && t("riskScore", score)].filter(Boolean).join(", ");
+  if (!answer) return userText(t("riskSilent", provider));
+  const meaning = built_in && tryTranslate(`risk ${verdict2}`);
+  return [userText(t("riskSays", provider, answer)), meaning && [t("sentenceGap"), meaning]];
+}
+function riskNotice(risks) {
+  const flagged = risks.filter((risk) => risk.flagged).map((risk) => h("div", "", riskSentence(risk)));
+  return flagged.length > 0 && notice("warn", h("strong", "", t("riskFlagged")), flagged);
+}
+function passedLimit({ limit, max, used, unit, window_ms }) {
+  const amount2 = (number2) => formatAmount(number2, unit || t("overviewOperations"));
+  return t("whyLimit", amount2(max), formatDuration(window_ms), limit, amount2(used));
+}
+var rule = ({ id, description, needed }) => [
+  userText(t("whyRule", id, quorums(needed))),
+  description && [t("sentenceGap"), userText(description)]
+];
+function whyItWaits({ reasons, state: state2 }) {
+  if (!reasons) return null;
+  const { rules: rules2, asked, limits, risks } = reasons;
+  const sentences2 = [...limits.map(passedLimit), asked && limits.length === 0 && t("whyAsked"), ...rules2.map(rule)];
+  const lines = sentences2.filter(Boolean).map((sentence2) => h("div", "", sentence2));
+  return [riskNotice(risks), state2 === "waiting" && h("div", "why", lines)];
+}
+function valueLine({ reasons }) {
+  if (!reasons?.value) return "";
+  const { amount: amount2, currency, as_of_ms, partial } = reasons.value;
+  const text = formatAmount(amount2, currency);
+  return t("valueAt", partial ? t("valueAtLeast", text) : text, new Date(as_of_ms).toISOString().slice(0, 10));
+}
+
 // src/approvals/summary.ts
 var TOTALS_MAX = 3;
 var RED_LINES = ["danger", "foreignBank", "irreversible", "unlimitedAllowance"];
@@ -5078,6 +5220,8 @@ function summarize(request3) {
   return t("approvalToOne", title(text), first.name || checksummed(first.address));
 }
 var warningLines = ({ lines }, tone) => lines.filter(({ kind }) => (tone === "bad" ? RED_LINES : AMBER_LINES).includes(kind));
+var isAllowance = ({ kind }) => kind === "allowance" || kind === "unlimitedAllowance";
+var hasParties = ({ payments: payments3, lines }) => payments3.length > 0 || lines.some(isAllowance);
 var fundsCustomer = ({ payments: payments3 }) => payments3.some(({ remarks: remarks2 }) => remarks2.some((remark) => find(remark, "funding").length > 0));
 var remainingAfter = ({ left, max, amount: amount2 }) => BigInt(left ?? max) - BigInt(amount2);
 function severity(request3, text = parseApprovalText(request3.text)) {
@@ -5085,9 +5229,36 @@ function severity(request3, text = parseApprovalText(request3.text)) {
   const unsigned = parseUnsigned(request3);
   const warns = (tone) => [text, unsigned].some((one) => warningLines(one, tone).length > 0);
   if (advice?.alike.length || warns("bad")) return "bad";
-  const isUnusual = text.headline.kind === "undecoded" || fundsCustomer(text) || warns("warn");
-  const isNew = advice ? advice.first_count > 0 : text.payments.length > 0;
+  const isUnusual = isFlagged(request3) || text.headline.kind === "undecoded" || fundsCustomer(text) || warns("warn");
+  const isNew = advice ? advice.first_count > 0 : hasParties(text);
   return isUnusual || isNew || again || stopped || limits.some((limit) => remainingAfter(limit) < 0n) ? "warn" : null;
+}
+var markLabel = (request3, usual) => isFlagged(request3) ? t("riskFlagged") : usual;
+
+// src/value.ts
+var PLACES = 96;
+function units(decimal) {
+  const [whole2 = "", fraction = ""] = decimal.split(".");
+  return [BigInt(whole2 + fraction), fraction.length];
+}
+var hasPrice = ({ amount: amount2, asset }, prices) => amount2 !== "" && Object.hasOwn(prices.listed, asset);
+function worth(holdings2, prices) {
+  const priced = prices ? holdings2.filter((holding) => hasPrice(holding, prices)) : [];
+  if (!prices || priced.length === 0) return "";
+  let total = 0n;
+  for (const { amount: amount2, asset } of priced) {
+    const [quantity, quantityPlaces] = units(amount2);
+    const [price, pricePlaces] = units(prices.listed[asset] ?? "0");
+    total += quantity * price * 10n ** BigInt(PLACES - quantityPlaces - pricePlaces);
+  }
+  const { currency, decimals } = prices;
+  const unit = 10n ** BigInt(PLACES - decimals);
+  const digits = ((total + unit - 1n) / unit).toString().padStart(decimals + 1, "0");
+  const text = formatAmount(
+    decimals > 0 ? `${digits.slice(0, -decimals)}.${digits.slice(-decimals)}` : digits,
+    currency
+  );
+  return priced.length < holdings2.length ? t("valueAtLeast", text) : text;
 }
 
 // src/activity/rows.ts
@@ -5095,22 +5266,35 @@ var link = (entry, ...content5) => h("a", { href: linkTo(entry), "data-step": ""
 var note = ({ note: note2 }) => note2 && h("div", "soft hint clipped", userText(note2));
 function state(entry) {
   const detail = stateDetail(entry);
-  return [badge(...stateWords(entry)), detail && hint(userText(detail))];
+  const isFlagged2 = entry.risks.some(({ flagged }) => flagged);
+  return [
+    badge(...stateWords(entry)),
+    isFlagged2 && [" ", badge("warn", t("riskFlagged"))],
+    detail && hint(userText(detail))
+  ];
 }
 function payee(entry) {
-  const first = entry.payments[0] ?? entry.allowances[0];
+  const first = entry.payments[0] ?? entry.funding[0] ?? entry.allowances[0];
   if (!first) return userText(actionWords(entry));
   const name2 = first.payee ? userText(first.payee) : code(checksummed(first.address));
   if (entry.payment_count === 0) return [t("activityAllowanceFor"), " ", name2];
   const others = entry.payment_count - 1;
   return [name2, others > 0 && [" ", h("span", "soft nowrap", t("activityAndMore", count(others)))]];
 }
-function paymentRow(entry) {
-  const totals2 = amounts(entry).map((total) => h("div", "", userText(total)));
+function times({ time: requested, signed }) {
+  const isLater = signed !== null && formatTime(signed) !== formatTime(requested);
+  return [time(requested), isLater && hint(t("state signed"), " ", time(signed))];
+}
+function paymentRow(entry, prices) {
+  const totals3 = amounts(entry).map((total) => h("div", "", userText(total)));
   const isDecoded = ["transaction", "allowance", "payment_file"].includes(entry.content);
+  const value = worth(holdings(entry), prices);
   return [
-    time(entry.time),
-    link(entry, totals2.length > 0 ? totals2 : t(isDecoded ? "activityNoAmount" : "activityUnknownAmount")),
+    times(entry),
+    [
+      link(entry, totals3.length > 0 ? totals3 : t(isDecoded ? "activityNoAmount" : "activityUnknownAmount")),
+      value && hint(value)
+    ],
     [h("div", "", payee(entry)), note(entry)],
     entry.key,
     network(entry),
@@ -5126,7 +5310,7 @@ function actionRow(entry) {
     state(entry)
   ];
 }
-function activityTable(kind, entries) {
+function activityTable(kind, entries, prices) {
   const columns2 = kind === "payment" ? [
     [t("time"), "when"],
     [t("amount"), "number what"],
@@ -5141,7 +5325,8 @@ function activityTable(kind, entries) {
     [t("requestedBy"), "with"],
     [t("activityResult"), "result"]
   ];
-  const result = table(columns2, entries.map(kind === "payment" ? paymentRow : actionRow), true);
+  const rows = entries.map((entry) => kind === "payment" ? paymentRow(entry, prices) : actionRow(entry));
+  const result = table(columns2, rows, true);
   result.className = `activity-table ${kind === "payment" ? "of-payments" : "of-actions"}`;
   return result;
 }
@@ -5172,7 +5357,7 @@ var Search = class {
       const [page] = await Promise.all([this.fetch("search", ""), alongside]);
       if (page.entries.length === 0) return this.showNothing(page);
       this.buttons.append(this.status.button(t("csv"), "small", () => this.exportCsv()));
-      this.show(page, []);
+      this.show(page);
     };
     void this.status.run(work).then(() => this.body.querySelector(".loading")?.remove());
   }
@@ -5183,15 +5368,17 @@ var Search = class {
     return result;
   }
   show(page, earlier) {
-    const all = [...earlier, ...page.entries];
+    const all = [...earlier?.entries ?? [], ...page.entries];
+    const prices = page.prices && { ...page.prices, listed: { ...earlier?.prices?.listed, ...page.prices.listed } };
     const more = async () => {
-      this.show(await this.fetch("search", page.next), all);
+      this.show(await this.fetch("search", page.next), { ...page, entries: all, prices });
       const links = this.body.querySelectorAll("[data-step]");
       links[Math.min(all.length, links.length - 1)]?.focus();
     };
     fill(this.total, t(page.next ? "foundMore" : "found", count(all.length)));
     const moreButton = page.next && h("div", "row more", this.status.button(t("more"), "", more));
-    fill(this.body, h("div", "card", activityTable(this.kind, all), moreButton), this.remarks(page));
+    const missing = gapNotice(gaps(page.coverage, page.next ? all.at(-1)?.time : 0));
+    fill(this.body, missing, h("div", "card", activityTable(this.kind, all, prices), moreButton), this.remarks(page));
   }
   async showNothing(page) {
     const elsewhere2 = [];
@@ -5204,14 +5391,17 @@ var Search = class {
     fill(this.total, t("found", 0));
     fill(
       this.body,
+      gapNotice(gaps(page.coverage)),
       h("div", "card", empty(t(this.isFiltered ? "nothingFound" : "activityNone"), advice)),
       this.remarks(page)
     );
   }
-  remarks({ complete_since }) {
+  remarks({ coverage, prices }) {
     return [
       hint(t(`activity remark ${this.kind}`)),
-      complete_since > 0 && hint(t("completeSince", formatTime(complete_since)))
+      this.kind === "payment" && prices && hint(t("pricesOf", prices.date)),
+      coverage.retained_from !== null && hint(t("completeSince", formatTime(coverage.retained_from))),
+      hint(t("oneLog"))
     ];
   }
   async exportCsv() {
@@ -5290,14 +5480,15 @@ var networkName = ({ chain }) => chain === "eip155" ? t("keysEvmChains") : chain
 
 // src/activity/reports.ts
 var DAY_MS2 = 864e5;
-var ALL_KEYS = "*";
+var ALL = "*";
 var PERIOD_FORMAT = new Intl.DateTimeFormat(locale, {
   year: "numeric",
   month: "short",
   day: "numeric",
   timeZone: "UTC"
 });
-var NARROW = ["signatures", "refusals", "approvals", "limits"];
+var FIRST = ["summary", "totals", "payments"];
+var NARROW = ["signatures", "approvals", "limits"];
 var NUMBERED = {
   "key.refreshed": "reportEpoch",
   "key.repaired": "reportEpoch",
@@ -5325,7 +5516,7 @@ function payments2({ columns: columns2, codes }) {
   const max = /* @__PURE__ */ new Map();
   for (const [, , asset = "", , , amount2] of codes) max.set(asset, Math.max(max.get(asset) ?? 0, Number(amount2)));
   const row3 = ([tenant2, key2, asset = "", state2 = "", payments3, amount2 = "0"]) => [
-    key2 === ALL_KEYS ? t("reportAllKeys") : key2,
+    key2 === ALL ? t("reportAllKeys") : key2,
     tenant2,
     userText(assetName(asset)),
     state2 === "signed" ? t("state signed only") : stateName(state2),
@@ -5335,15 +5526,31 @@ function payments2({ columns: columns2, codes }) {
   const [tenant = "", key = "", ...others] = columns2;
   return [[key, tenant, ...others].map((name2, column2) => [name2, column2 < 4 ? "" : "number"]), codes.map(row3)];
 }
+function totals2({ columns: columns2, rows, codes }) {
+  const row3 = ([asset = "", outflow = "", funding = "", ...values], index) => {
+    const currency = values.pop() ?? "";
+    const cells = [...[outflow, funding].map(groupDigits), ...values.map((one) => one && formatAmount(one, currency))];
+    if (asset !== ALL) return [userText(assetName(asset)), ...cells];
+    return [rows[index]?.[0] ?? "", ...cells].map((cell) => cell && h("strong", "", cell));
+  };
+  return [columns2.slice(0, 5).map((name2, column2) => [name2, column2 === 0 ? "" : "number"]), codes.map(row3)];
+}
 function denials({ columns: columns2, codes }) {
-  const max = largest(codes.map((row4) => row4[3] ?? ""));
-  const row3 = ([reason = "", rule, , times = "0"]) => [
+  const byReason = /* @__PURE__ */ new Map();
+  for (const [reason = "", rule2, , times2 = "0"] of codes) {
+    const group = byReason.get(reason) ?? { times: 0, rules: [] };
+    group.times += Number(times2);
+    if (rule2) group.rules.push(`${rule2} (${groupDigits(times2)})`);
+    byReason.set(reason, group);
+  }
+  const commonestFirst = [...byReason].sort(([, a], [, b]) => b.times - a.times);
+  const max = commonestFirst[0]?.[1].times ?? 0;
+  const rows = commonestFirst.map(([reason, { times: times2, rules: rules2 }]) => [
     reasonWords(reason),
-    rule,
-    withBar(groupDigits(times), times, max)
-  ];
-  const commonestFirst = [...codes].sort((a, b) => Number(b[3]) - Number(a[3]));
-  return [[t("reason"), [t("rule"), "nowrap"], [columns2[3] ?? "", "number"]], commonestFirst.map(row3)];
+    formatList(rules2),
+    withBar(count(times2), String(times2), max)
+  ]);
+  return [[t("reason"), t("rule"), [columns2[3] ?? "", "number"]], rows];
 }
 function changeDetail(kind, text) {
   const [first = "", ...others] = text.split(" ");
@@ -5371,6 +5578,7 @@ function checks({ columns: columns2, rows }) {
   ];
 }
 var LAYOUTS = {
+  totals: totals2,
   payments: payments2,
   refusals: denials,
   rules: changes,
@@ -5378,7 +5586,7 @@ var LAYOUTS = {
   backups: changes,
   roots: checks
 };
-function renderTable(source2) {
+function renderTable(source2, hasGaps) {
   const { id, title: title3, rows, codes, remark } = source2;
   if (id === "summary") {
     const figure2 = ([label, value = ""], index) => h(
@@ -5387,7 +5595,7 @@ function renderTable(source2) {
       hint(codes[index]?.[0] === "Refusals" ? t("reportRefusals") : label),
       h("strong", "", groupDigits(value))
     );
-    return [stats(rows.map(figure2)), remark && h("p", "soft", remark)];
+    return [remark && (hasGaps ? notice("warn", remark) : h("p", "soft", remark)), stats(rows.map(figure2))];
   }
   const [headings, cells] = (LAYOUTS[id] ?? counts)(source2);
   const style = id === "payments" ? "payment-totals" : LAYOUTS[id] === changes ? "change-log" : "";
@@ -5398,10 +5606,11 @@ function renderTable(source2) {
     remark && h("p", "soft", remark)
   );
 }
-function renderTables(tables) {
-  const [narrow, wide] = [true, false].map((isNarrow) => tables.filter(({ id }) => NARROW.includes(id) === isNarrow));
-  const [summary, paid, ...others] = (wide ?? []).map(renderTable);
-  return [summary, paid, columns(narrow?.map(renderTable)), others];
+function renderTables({ tables, has_gaps }) {
+  const named2 = (ids) => ids.flatMap((id) => tables.filter((table2) => table2.id === id));
+  const render2 = (all) => all.map((table2) => renderTable(table2, has_gaps));
+  const others = tables.filter(({ id }) => !FIRST.includes(id) && !NARROW.includes(id));
+  return [render2(named2(FIRST)), columns(render2(named2(NARROW))), render2(others)];
 }
 function meanings(tables) {
   const rows = tables.find(({ id }) => id === "refusals")?.codes ?? [];
@@ -5432,7 +5641,7 @@ function reports() {
       statusArea.button(t("saveReport"), "small", save2)
     );
     fill(statusArea.element);
-    fill(result, h("div", "result-head", h("h2", "", title3), buttons), renderTables(report2.tables));
+    fill(result, h("div", "result-head", h("h2", "", title3), buttons), renderTables(report2));
   };
   void statusArea.run(generate).then(() => result.querySelector(".loading")?.remove());
   return [
@@ -5573,7 +5782,6 @@ var OPEN_ROWS_MAX = 5;
 var PLACED = ["note", "fee", "field", "quote", "allowance"];
 var HEADLINE_MAX_CHARS = 200;
 var isLong = (headline) => headline.text.length > HEADLINE_MAX_CHARS;
-var quorums = (all) => formatList(all.map(({ persons, group }) => t("quorum", persons, group)));
 var stillNeeded = ({ needs }) => formatList(needs.map((paths) => paths.map((path) => quorums(path.missing)).join(t("or"))));
 function payeeName({ name: name2, claimedName, isOwnAddress }) {
   const fromFile = claimedName && h("div", "", h("span", "soft", t("approvalNameInFile")), userText(claimedName));
@@ -5604,21 +5812,34 @@ function redWarnings({ advice }, text) {
   const lines = warningLines(text, "bad");
   return pairs.length + lines.length > 0 && notice("bad", each(lines), pairs.length > 0 && [h("strong", "", t("similarAddress")), pairs]);
 }
+function newParties(count3, text) {
+  if (text.lines.some(isAllowance) || text.payments.length === 0) return t("firstParties", count3);
+  return payeeCount(text.payments) === 1 ? t("firstPayment") : t("firstPayments", count3);
+}
+function paidBefore({ advice }, namesParty) {
+  return (advice?.paid ?? []).map(
+    (paid) => h(
+      "div",
+      "",
+      namesParty && [code(checksummed(paid.address)), " "],
+      userText(t(paid.count === 1 ? "paidOnce" : "paidTimes", money(paid), count(paid.count)))
+    )
+  );
+}
 function amberWarnings({ advice, again, stopped, limits }, text) {
-  const isSingle = payeeCount(text.payments) === 1;
   const messages2 = [
     text.headline.kind === "undecoded" && t("approvalUndecoded"),
     fundsCustomer(text) && t("approvalFundsCustomer"),
-    !advice && text.payments.length > 0 && t("payeeUnchecked"),
-    advice && advice.first_count > 0 && (isSingle ? t("firstPayment") : t("firstPayments", advice.first_count)),
+    !advice && hasParties(text) && t("payeeUnchecked"),
+    advice && advice.first_count > 0 && newParties(advice.first_count, text),
     again && t("approveAgain"),
     stopped && t("blocked", tryTranslate(stopped) ?? stopped),
-    ...limits.map((limit) => remainingAfter(limit) < 0n && t("budgetExceeded", limit.limit, units(limit, limit.left)))
+    ...limits.map((limit) => remainingAfter(limit) < 0n && t("budgetExceeded", limit.limit, units2(limit, limit.left)))
   ].flatMap((message) => message ? [h("div", "", message)] : []);
   const lines = warningLines(text, "warn");
   return messages2.length + lines.length > 0 && notice("warn", each(lines), messages2);
 }
-function units({ decimals, asset }, value) {
+function units2({ decimals, asset }, value) {
   const number2 = formatUnits(BigInt(value ?? 0), decimals);
   return asset && decimals !== null ? formatAmount(number2, asset) : groupDigits(number2);
 }
@@ -5631,11 +5852,14 @@ function facts(request3, text) {
   const tokens = new Map(payments3.flatMap(({ token }) => token ? [[token.contract, token.symbol]] : []));
   const approvers = formatList(request3.asked.filter((person) => !request3.approved.includes(person)));
   const limits = request3.limits.filter((limit) => remainingAfter(limit) >= 0n);
-  const budget2 = (limit) => t("budgetRemaining", units(limit, remainingAfter(limit)), units(limit, limit.max), limit.limit);
-  const newPayees = payeeCount(payments3) === 1 ? [] : request3.advice?.first ?? [];
+  const budget2 = (limit) => t("budgetRemaining", units2(limit, remainingAfter(limit)), units2(limit, limit.max), limit.limit);
+  const hasOnePayee = payeeCount(payments3) === 1 && !lines.some(isAllowance);
+  const newPayees = hasOnePayee ? [] : request3.advice?.first ?? [];
+  const paid = paidBefore(request3, !hasOnePayee);
   const requester = key ? t("withKey", client, request3.tenant, key) : t("approvalClient", client, request3.tenant);
   return definitionList([
-    [t("note"), each(ofKind("note"))],
+    [t("paidBefore"), paid.length > OPEN_ROWS_MAX ? collapsible(t("show"), paid) : paid],
+    [t("approvalNote"), each(ofKind("note"))],
     [t("requestedBy"), client && requester],
     [t("approvalFee"), each(ofKind("fee"))],
     [t("approvalToken"), Array.from(tokens, ([at, symbol]) => h("div", "", `${symbol} `, code(checksummed(at))))],
@@ -5673,9 +5897,12 @@ function renderPending(request3) {
   const isAmount = heading2 !== lineText(headline);
   const kind = isLong(headline) ? null : renderLine(headline);
   const quoted2 = lines.filter((line) => line.kind === "quote").map((line) => textOf(line, "text"));
+  const value = valueLine(request3);
   return [
+    whyItWaits(request3),
     h("h2", isAmount ? "amount" : "verdict", isAmount ? heading2 : kind ?? t("request")),
     isAmount && h("div", "soft", kind),
+    value && hint(value),
     only2 && h("div", "payee", payeeName(only2), address(only2.address), remarks(only2)),
     redWarnings(request3, text),
     amberWarnings(request3, text),
@@ -6110,8 +6337,9 @@ var content = {
   "message.remove_controls": "请删除这些字符",
   "message.not_signed": "不签署此类链的交易",
   "BadSolana.Content": "内容不是有效的 protobuf SolanaTransaction：{value:english}",
-  "BadSolana.Unreadable": "内容不是含签名不超过 {TRANSACTION_MAX_BYTES} 字节的传统或版本 0 交易或消息；可能被截断，或末尾有多余字节",
-  "BadSolana.VersionOne": "不签署版本 1 的消息（SIMD-0385）；请构建传统或版本 0 的消息",
+  "BadSolana.Unreadable": "内容不是含签名不超过 {TRANSACTION_MAX_BYTES} 字节（版本 1 为 {MAX_BYTES} 字节）的交易或消息；可能被截断，或末尾有多余字节",
+  "BadSolana.VersionOne": "版本 1 的消息（SIMD-0385）需要第 5 版策略格式；请构建传统或版本 0 的消息",
+  "BadSolana.InvalidVersionOne": "版本 1 的消息含有未知或无效的设置、无效的账户索引，或超过 {SIGNERS_MAX} 个签名者、{ACCOUNTS_MAX} 个账户或 {INSTRUCTIONS_MAX} 条指令",
   "BadSolana.DuplicateAccount": "消息重复列出了账户 {account:code}",
   "BadSolana.InvalidSignature": "{signer:code} 的签名未通过验证；它可能针对修改前的交易",
   "BadSolana.Address": "{given:code} 不是有效的 Solana 地址：必须是 Base58 编码的 32 字节，区分大小写",
@@ -6654,12 +6882,12 @@ function spaced(phrase) {
 var plainText = (phrase) => spaced(phrase).map(textOf2).join("");
 var timeSpan = (count3, unit) => new Intl.NumberFormat(locale, { style: "unit", unit, unitDisplay: "long", useGrouping: false }).format(count3).replace(/(\d)(?=\p{Script=Han})/u, "$1 ").replace("秒钟", "秒");
 function duration(ms) {
-  const units2 = [
+  const units3 = [
     ["day", 864e5],
     ["hour", 36e5],
     ["minute", 6e4]
   ];
-  const [unit, size] = units2.find(([, size2]) => ms > size2 && ms % size2 === 0) ?? ["second", 1e3];
+  const [unit, size] = units3.find(([, size2]) => ms > size2 && ms % size2 === 0) ?? ["second", 1e3];
   return timeSpan(ms / size, unit);
 }
 
@@ -7052,40 +7280,40 @@ function actionWords2({ ast: { action, resource }, forbids }) {
   );
   return joined(clauses, t(forbids ? "s.clauseOr" : "s.clauseAnd"));
 }
-function head(rule) {
-  const [who] = entitiesOf(rule.ast.principal);
+function head(rule2) {
+  const [who] = entitiesOf(rule2.ast.principal);
   const subject4 = !who ? "any" : who.type === "Group" ? "group" : "client";
-  return say(`s.${rule.forbids ? "forbid" : "permit"} ${subject4}`, actionWords2(rule), named(who?.id ?? ""));
+  return say(`s.${rule2.forbids ? "forbid" : "permit"} ${subject4}`, actionWords2(rule2), named(who?.id ?? ""));
 }
-function knownIn(rule, { assets, currency }, given) {
-  const actions = entitiesOf(rule.ast.action);
+function knownIn(rule2, { assets, currency }, given) {
+  const actions = entitiesOf(rule2.ast.action);
   const isListed = actions.length > 0 && actions.every(({ id }) => MOVEMENTS.includes(id));
-  return { assets, currency, keyChain: rule.key_chain, isListed, given };
+  return { assets, currency, keyChain: rule2.key_chain, isListed, given };
 }
-var conditionsOf = (rule) => rule.ast.conditions.flatMap(({ kind, body }) => termsOf(normalize(body, kind === "when"), "all"));
-function ruleWords(rule, vocabulary) {
-  const all = conditionsOf(rule);
-  const known = knownIn(rule, vocabulary, all);
-  const quorums2 = rule.approvals.map(({ persons, group }) => say("s.quorum", String(persons), named(group)));
-  const read2 = MAY_BE_MISSING.filter(([field2]) => rule.ast.conditions.some(({ body }) => field2.test(source(body))));
+var conditionsOf = (rule2) => rule2.ast.conditions.flatMap(({ kind, body }) => termsOf(normalize(body, kind === "when"), "all"));
+function ruleWords(rule2, vocabulary) {
+  const all = conditionsOf(rule2);
+  const known = knownIn(rule2, vocabulary, all);
+  const quorums2 = rule2.approvals.map(({ persons, group }) => say("s.quorum", String(persons), named(group)));
+  const read2 = MAY_BE_MISSING.filter(([field2]) => rule2.ast.conditions.some(({ body }) => field2.test(source(body))));
   return {
-    whenMissing: rule.forbids ? read2.map(([, remark]) => say(remark)) : [],
-    head: head(rule),
+    whenMissing: rule2.forbids ? read2.map(([, remark]) => say(remark)) : [],
+    head: head(rule2),
     conditions: all.map((one) => conditionWords(one, known)),
-    approvals: quorums2.length > 0 ? say("s.approvals", series(quorums2, "s.and"), duration(rule.approval_window)) : null
+    approvals: quorums2.length > 0 ? say("s.approvals", series(quorums2, "s.and"), duration(rule2.approval_window)) : null
   };
 }
 function conjuncts(expression) {
   const [operator, { left, right }] = parts(expression);
   return operator === "&&" ? [left, right].flatMap(conjuncts) : [expression];
 }
-function failedCondition(rule, vocabulary, text) {
-  const all = rule.ast.conditions.flatMap(
+function failedCondition(rule2, vocabulary, text) {
+  const all = rule2.ast.conditions.flatMap(
     ({ kind, body }) => kind === "when" ? conjuncts(body).map((part) => normalize(part, true)) : [normalize(body, false)]
   );
-  const index = all.length === rule.conditions.length ? rule.conditions.indexOf(text) : -1;
+  const index = all.length === rule2.conditions.length ? rule2.conditions.indexOf(text) : -1;
   const condition = all[index];
-  return condition ? conditionWords(condition, knownIn(rule, vocabulary, conditionsOf(rule))) : null;
+  return condition ? conditionWords(condition, knownIn(rule2, vocabulary, conditionsOf(rule2))) : null;
 }
 
 // src/activity/denial.ts
@@ -7094,14 +7322,14 @@ function limitWords({ id, max, decimals, asset, window_ms, is_too_small }) {
   const budget2 = asset && decimals !== null ? formatAmount(size, asset) : groupDigits(size);
   return t(is_too_small ? "activityLimitTooSmall" : "activityLimitSpent", id, budget2, formatDuration(window_ms));
 }
-function ruleWords2({ reason, rule, forbids, policy: policy2, no_rule }) {
-  if (!rule) return no_rule && t("activityNoRule");
-  if (forbids) return t("activityForbiddenBy", rule);
+function ruleWords2({ reason, rule: rule2, forbids, policy: policy2, no_rule }) {
+  if (!rule2) return no_rule && t("activityNoRule");
+  if (forbids) return t("activityForbiddenBy", rule2);
   if (reason === "VELOCITY_LIMIT") return null;
-  if (!policy2?.condition) return t("activityClosestRule", rule);
+  if (!policy2?.condition) return t("activityClosestRule", rule2);
   const phrase = failedCondition(policy2.rule, policy2.vocabulary, policy2.condition);
   return [
-    t("activityRuleRequires", rule),
+    t("activityRuleRequires", rule2),
     phrase ? renderPhrase(phrase) : code(policy2.condition),
     t("s.stop"),
     h("div", "", t("activityOtherRules"), h("a", { href: "#rules" }, t("activitySeeRules")))
@@ -7183,8 +7411,11 @@ var payee2 = (payment) => [
   payment.payee && h("div", "", h("strong", "", userText(payment.payee))),
   address(payment.address)
 ];
-function paymentTable2(title3, heading2, payments3) {
-  const rows = payments3.map((payment) => [payee2(payment), userText(money(payment))]);
+function paymentTable2(title3, heading2, payments3, prices) {
+  const rows = payments3.map((payment) => {
+    const value = worth([payment], prices);
+    return [payee2(payment), [userText(money(payment)), value && hint(value)]];
+  });
   return rows.length > 0 && [h("h3", "", title3), table([heading2, [t("amount"), "number"]], rows, true)];
 }
 function facts2(entry) {
@@ -7200,40 +7431,47 @@ function facts2(entry) {
     [t("activityResult"), !["refused", "rejected"].includes(entry.state) && result],
     [t("requestedBy"), t("activityClient", entry.client, entry.tenant)],
     [t("time"), time(entry.time)],
+    [t("activitySignedAt"), entry.signed !== null && time(entry.signed)],
+    [t("riskVerdict"), entry.risks.filter(({ flagged }) => !flagged).map((risk) => h("div", "", riskSentence(risk)))],
     [t("rule"), entry.state !== "refused" && entry.rule],
     [t("activityApprovers"), formatList(entry.approvers)],
     [t("activityRequestId"), copyable(entry.id)]
   ]);
 }
-function entryCard(entry, denial) {
-  const totals2 = amounts(entry);
+function entryCard(entry, denial, prices) {
+  const totals3 = amounts(entry);
   const action = actionWords(entry);
-  const title3 = totals2.length > 0 ? h("h2", "amount", userText(formatList(totals2))) : h("h2", "verdict", userText(action));
+  const title3 = totals3.length > 0 ? h("h2", "amount", userText(formatList(totals3))) : h("h2", "verdict", userText(action));
   const detail = stateDetail(entry);
-  const unlisted = entry.payment_count - entry.payments.length;
+  const unlisted = entry.payment_count - entry.payments.length - entry.funding.length;
+  const paid = entry.totals.reduce((sum3, total) => sum3 + (total.flow === "out" ? total.count : 0), 0);
+  const value = worth(holdings(entry), prices);
   return h(
     "article",
     "card request-entry",
     h("div", "card-head", title3, badge(...stateWords(entry))),
-    totals2.length > 0 && entry.payment_count === 0 && h("p", "", userText(action)),
+    prices && value && hint(t("valueAt", value, prices.date)),
+    riskNotice(entry.risks),
+    totals3.length > 0 && entry.payment_count === 0 && h("p", "", userText(action)),
     denial,
     detail && entry.state === "rejected" && notice("bad", t("activityRejectedFor"), " ", userText(detail)),
     facts2(entry),
-    entry.payment_count > 1 && paymentTable2(t("activityPayments", count(entry.payment_count)), t("to"), entry.payments),
+    entry.payment_count > 1 && paymentTable2(t("activityPayments", count(paid)), t("to"), entry.payments, prices),
+    paymentTable2(t("funding"), t("activityOwnAddress"), entry.funding, prices),
     unlisted > 0 && hint(t("moreInCsv", count(unlisted))),
-    paymentTable2(t("activityAllowances"), t("activitySpender"), entry.allowances),
-    paymentTable2(t("activityConsolidations"), t("activityOwnAddress"), entry.consolidations),
+    paymentTable2(t("activityAllowances"), t("activitySpender"), entry.allowances, prices),
+    paymentTable2(t("activityConsolidations"), t("activityOwnAddress"), entry.consolidations, prices),
     entry.summary && collapsible(t("activitySummary"), pre(entry.summary))
   );
 }
 async function request(session, tenant, id, idle) {
-  const { entry, story, pending } = await call("request", { tenant, id }, idle);
+  const { entry, story, pending, prices } = await call("request", { tenant, id }, idle);
   const isClosed = entry && pending && ["rejected", "cancelled", "expired"].includes(pending.state);
   if (pending && !isClosed) return [pendingDetail(session, pending), historyCard(story)];
   if (!entry) return null;
   const denial = entry.state === "refused" && await denialNotice(entry, idle);
   const proof = hasSignature(entry) && await proofCard(entry, idle);
-  return [entryCard(entry, denial), columns(historyCard(story), proof)];
+  return [entryCard(entry, denial, prices), columns(historyCard(story), proof)];
 }
 
 // src/approvals/list.ts
@@ -7244,7 +7482,7 @@ function counterparty({ payments: payments3, lines }) {
   const [first] = payments3;
   if (payeeCount(payments3) > 1) return t("approvalPayees", payments3.length, payeeCount(payments3));
   if (first) return [payeeName(first), code(checksummed(first.address))];
-  const allowance = lines.find(({ kind }) => kind === "allowance" || kind === "unlimitedAllowance");
+  const allowance = lines.find(isAllowance);
   const spender = allowance && "slots" in allowance ? allowance.slots[0] : null;
   if (!allowance || spender?.kind !== "address") return null;
   return [h("div", "", h("strong", "", userText(textOf(allowance, "policyName")))), code(checksummed(spender.text))];
@@ -7255,10 +7493,12 @@ function row(request3, box) {
   const [chain] = find(text.headline, "chain");
   const link2 = h("a", { href: linkTo(request3), class: "clamped", "data-step": "" }, userText(title(text)));
   const place = chain && text.payments.length > 0 ? [lineText(chain), request3.key] : [request3.key];
-  const mark = tone && badge(tone, t(tone === "bad" ? "approvalWarning" : "approvalCheck"));
+  const mark = tone && badge(tone, markLabel(request3, t(tone === "bad" ? "approvalWarning" : "approvalCheck")));
+  const value = request3.reasons?.value;
+  const worth2 = value && !value.partial && hint(formatAmount(value.amount, value.currency));
   const note2 = textOf(text.lines.find(({ kind }) => kind === "note") ?? null, "text");
   return [
-    h("div", "lead", box, h("div", "", link2, hint(place.filter(Boolean).join(" · ")), mark)),
+    h("div", "lead", box, h("div", "", link2, worth2, hint(place.filter(Boolean).join(" · ")), mark)),
     request3.words ? counterparty(text) : h("span", "soft", t("approvalTruncated")),
     note2 && h("div", "clamped", userText(note2)),
     [formatList(request3.approved) || t("approvalNoneYet"), hint(t("approvalNeeds", stillNeeded(request3)))],
@@ -7294,7 +7534,8 @@ function selectable(requests, count3, main2, onReview) {
   const reviewButton = h("button", { type: "button", class: "primary" });
   reviewButton.onclick = () => onReview(requests.filter((request3) => selected.has(request3)));
   const box = (request3) => {
-    if (!request3.words || request3.text.length > BATCHED_TEXT_MAX) return h("span", "no-box");
+    const needsOpening = isFlagged(request3) || !request3.reasons;
+    if (needsOpening || !request3.words || request3.text.length > BATCHED_TEXT_MAX) return h("span", "no-box");
     const input = h("input", { type: "checkbox", "aria-label": t("selectForBatch", summarize(request3)) });
     input.onchange = () => {
       if (input.checked) selected.add(request3);
@@ -8892,6 +9133,7 @@ function login(nodeInfo) {
       challenge,
       touch: await getAssertion(nodeInfo, await contentDigest(LOGIN, utf8(challenge)), [], trial)
     });
+    if (!(await fetchNodeInfo()).me) throw new Error(t("loginLost"));
     redraw();
   };
   const isTrial = nodeInfo.trial.length > 0;
@@ -8978,9 +9220,9 @@ function freezeOrVetoForm(session, inputs, label, notice2, intent2) {
 }
 
 // src/policy/limits.ts
-function limitQuantity({ decimals, scope }, units2) {
+function limitQuantity({ decimals, scope }, units3) {
   const { asset = "", currency } = Object.fromEntries(scope);
-  return decimals === null ? groupDigits(units2) : formatAmount(formatUnits(BigInt(units2), decimals), currency ?? asset);
+  return decimals === null ? groupDigits(units3) : formatAmount(formatUnits(BigInt(units3), decimals), currency ?? asset);
 }
 var isForCards = (action) => verbOf(action ?? "")?.[0] === "cards";
 function subject({ by }, { key, domain, action, route, asset, to, list }) {
@@ -9832,7 +10074,7 @@ function request2(pending) {
     ` · ${t("overviewExpires", formatRelative(pending.expires))}`
   ];
   const tone = severity(pending);
-  const warning = tone && [" ", badge(tone, t("overviewWarning"))];
+  const warning = tone && [" ", badge(tone, markLabel(pending, t("overviewWarning")))];
   return item(linkTo(pending), t("overviewReview"), summarize(pending), detail, warning);
 }
 function approvals2({ me }, { requests, mine, drafts: drafts2 }) {
@@ -9947,15 +10189,15 @@ function midnights(days) {
 }
 function activityLink(days, asset) {
   const date = (ms = 0) => new Date(ms - new Date(ms).getTimezoneOffset() * 6e4).toISOString().slice(0, 10);
-  const filter = { kind: "payment", ...asset ? { asset } : {}, since: date(days[0]), until: date(days.at(-1)) };
+  const filter = { ...asset ? { asset } : {}, dates: "signature", since: date(days[0]), until: date(days.at(-1)) };
   return `#activity/${new URLSearchParams(filter)}`;
 }
 function sum2(amounts2) {
   const parts2 = amounts2.map((amount2) => amount2.split("."));
   const decimals = Math.max(0, ...parts2.map(([, fraction = ""]) => fraction.length));
-  const units2 = parts2.map(([whole2, fraction = ""]) => BigInt(`${whole2}${fraction.padEnd(decimals, "0")}`));
+  const units3 = parts2.map(([whole2, fraction = ""]) => BigInt(`${whole2}${fraction.padEnd(decimals, "0")}`));
   return formatUnits(
-    units2.reduce((total, next) => total + next, 0n),
+    units3.reduce((total, next) => total + next, 0n),
     decimals
   );
 }
@@ -9975,12 +10217,13 @@ function totalOf(buckets, digits) {
     confirmed: pad(confirmed),
     unconfirmed: pad(unconfirmed),
     amount: pad(sum2([confirmed, unconfirmed])),
-    count: count3
+    count: count3,
+    funding: pad(sum2(buckets.map((bucket) => bucket.funding)))
   };
 }
 function totalsByAsset(series2, days) {
   const inPeriod = series2.map((one) => ({ ...one, buckets: one.buckets.filter(({ start }) => days.includes(start)) })).filter(({ buckets }) => buckets.length > 0);
-  const totals2 = [...new Set(inPeriod.map(({ asset }) => asset))].map((asset) => {
+  const totals3 = [...new Set(inPeriod.map(({ asset }) => asset))].map((asset) => {
     const chains2 = inPeriod.filter((one) => one.asset === asset);
     const buckets = chains2.flatMap((one) => one.buckets);
     const digits = chains2.every(({ chain }) => chain === "") ? minorDigits(asset) : 0;
@@ -9997,7 +10240,7 @@ function totalsByAsset(series2, days) {
       }))
     };
   });
-  return totals2.sort((a, b) => b.total.count - a.total.count || a.asset.localeCompare(b.asset));
+  return totals3.sort((a, b) => b.total.count - a.total.count || a.asset.localeCompare(b.asset));
 }
 
 // src/overview/chart.ts
@@ -10053,21 +10296,32 @@ function figures(period, total, asset) {
       h("strong", "number", userText(formatAmount(total.amount, assetName(asset)))),
       h("span", "soft", ` · ${period} · ${paymentCount(total.count)}`)
     ),
-    h("div", "legend hint", entry("confirmed", t("overviewConfirmed")), " ", entry("unconfirmed", t("overviewSigned")))
+    h(
+      "div",
+      "legend hint",
+      entry("confirmed", t("overviewConfirmed")),
+      " ",
+      entry("unconfirmed", t("overviewSigned")),
+      Number(total.funding) > 0 && [
+        " ",
+        h("span", "", `${t("funding")} `, h("strong", "number", groupDigits(total.funding)))
+      ]
+    )
   ];
 }
 function dayTable({ asset, days }) {
   const row3 = ({ start, total }) => [
     h("a", { href: activityLink([start], asset) }, formatDate(start)),
     ...[String(total.count), total.confirmed, total.unconfirmed].map(groupDigits),
-    userText(formatAmount(total.amount, assetName(asset)))
+    userText(formatAmount(total.amount, assetName(asset))),
+    groupDigits(total.funding)
   ];
-  const numbers = [t("overviewCount"), t("overviewConfirmed"), t("overviewSigned"), t("overviewTotal")];
-  const rows = days.filter(({ total }) => total.count > 0).map(row3);
+  const numbers = [t("overviewCount"), t("overviewConfirmed"), t("overviewSigned"), t("overviewTotal"), t("funding")];
+  const rows = days.filter(({ total }) => total.count > 0 || Number(total.funding) > 0).map(row3);
   return table([t("overviewDay"), ...numbers.map((name2) => [name2, "number"])], rows.reverse());
 }
-function chart(totals2, period) {
-  const { asset, days } = totals2;
+function chart(totals3, period) {
+  const { asset, days } = totals3;
   const values = ticks(Math.max(...days.map(({ total }) => Number(total.amount))));
   const top = values.at(-1) ?? 1;
   const width = 100 / days.length;
@@ -10075,14 +10329,14 @@ function chart(totals2, period) {
   const image = svg("svg", { "aria-hidden": "true" }, valueAxis(values, top), dateAxis(days), columns2);
   const plot = h("div", { class: "plot", tabindex: "0", role: "application" }, image);
   plot.ariaLabel = t("overviewChart", assetName(asset));
-  const readout = h("div", { class: "readout", "aria-live": "polite" }, figures(period, totals2.total, asset));
+  const readout = h("div", { class: "readout", "aria-live": "polite" }, figures(period, totals3.total, asset));
   let chosen = -1;
   const choose = (index) => {
     const day = days[index];
     columns2[chosen]?.classList.remove("chosen");
     columns2[index]?.classList.add("chosen");
     chosen = index;
-    fill(readout, figures(day ? formatDate(day.start) : period, day?.total ?? totals2.total, asset));
+    fill(readout, figures(day ? formatDate(day.start) : period, day?.total ?? totals3.total, asset));
     plot.closest("main")?.toggleAttribute("data-in-use", day !== void 0);
   };
   const open = () => chosen >= 0 && location.assign(activityLink([days[chosen]?.start ?? 0], asset));
@@ -10101,7 +10355,7 @@ function chart(totals2, period) {
     event.preventDefault();
     choose(Math.min(days.length - 1, Math.max(0, next)));
   };
-  return [readout, plot, collapsible(t("overviewAsTable"), dayTable(totals2))];
+  return [readout, plot, collapsible(t("overviewAsTable"), dayTable(totals3))];
 }
 
 // src/overview/outflow.ts
@@ -10119,21 +10373,34 @@ function completeTotals(reply, days) {
   const isComplete = (reply?.outflow?.incomplete_before ?? 0) <= (days[0] ?? 0);
   return reply?.outflow && isComplete ? totalsByAsset(reply.outflow.series, days) : void 0;
 }
+var outflows = (totals3) => totals3.map(({ asset, total }) => ({ asset, amount: total.amount }));
+var fundings = (totals3) => totals3.map(({ asset, total }) => ({ asset, amount: total.funding })).filter(({ amount: amount2 }) => Number(amount2) > 0);
+function caveats(reply, totals3, week) {
+  const [first] = totals3;
+  const { confirmed = "0", unconfirmed = "0" } = first?.total ?? {};
+  const open = Number(confirmed) > 0 ? t("overviewPartConfirmed", formatAmount(unconfirmed, assetName(first?.asset ?? ""))) : t("overviewNoneConfirmed");
+  const funded = fundings(totals3).map((one) => formatAmount(one.amount, assetName(one.asset)));
+  const lines = [
+    gaps(reply.coverage, week[0]).length > 0 && t("overviewIncomplete"),
+    funded.length > 0 && t("overviewFunded", formatList(funded)),
+    Number(unconfirmed) > 0 && open
+  ];
+  return lines.filter((line) => line !== false).map((line) => h("div", "soft hint caveat", userText(line)));
+}
 function weekStat({ value, days }) {
   if (value?.has_view === false) return null;
   const week = days.slice(-WEEK_DAYS);
-  const totals2 = completeTotals(value, week);
+  const totals3 = completeTotals(value, week);
   const label = t("overviewWeek");
   const dates = formatDays(week);
-  if (!totals2) return stat(activityLink(week), label, t(value ? "overviewCounting" : "overviewUnknown"), dates);
-  const [first, ...others] = totals2;
-  if (!first) return stat(activityLink(week), label, t("overviewNoOutflow"), dates);
+  if (!value || !totals3)
+    return stat(activityLink(week), label, t(value ? "overviewCounting" : "overviewUnknown"), dates);
+  const [first, ...others] = totals3.filter(({ total }) => total.count > 0);
   const more = others.length > 2 ? t("overviewOtherAssets", others.length) : formatList(others.map((one) => assetName(one.asset)));
   const detail = [dates, more && [" · ", userText(t("overviewAlso", more))]];
-  const tile = stat(activityLink(week, first.asset), label, amount(first.total.amount, assetName(first.asset)), detail);
-  const { confirmed, unconfirmed } = first.total;
-  const caveat = Number(confirmed) > 0 ? t("overviewPartConfirmed", formatAmount(unconfirmed, assetName(first.asset))) : t("overviewNoneConfirmed");
-  if (Number(unconfirmed) > 0) tile.firstElementChild?.after(h("div", "soft hint caveat", userText(caveat)));
+  const figure2 = first ? amount(first.total.amount, assetName(first.asset)) : t("overviewNoOutflow");
+  const tile = stat(activityLink(week, first?.asset), label, figure2, detail);
+  tile.firstElementChild?.after(...caveats(value, totals3, week));
   return tile;
 }
 function option(change, isChosen, choose, ...content5) {
@@ -10142,7 +10409,7 @@ function option(change, isChosen, choose, ...content5) {
   button2.onclick = (event) => choose(change, event.detail === 0 ? name2 : null);
   return button2;
 }
-function assetSummary({ asset, total, chains: chains2 }) {
+function assetSummary({ asset, total, chains: chains2 }, prices) {
   const chain = ({ chain: chain2, total: total2 }) => h(
     "span",
     "split soft hint",
@@ -10150,29 +10417,53 @@ function assetSummary({ asset, total, chains: chains2 }) {
     " ",
     chains2.length > 1 && h("span", "number", groupDigits(total2.amount))
   );
-  return [h("strong", "number", userText(formatAmount(total.amount, assetName(asset)))), " ", chains2.map(chain)];
+  const line = (label, figure2) => h("span", "split soft hint", h("span", "", label), " ", h("span", "number", figure2));
+  const value = worth([{ asset, amount: total.amount }], prices);
+  return [
+    h("strong", "number", userText(formatAmount(total.amount, assetName(asset)))),
+    " ",
+    chains2.map(chain),
+    value && line(t("value"), value),
+    Number(total.funding) > 0 && line(t("funding"), groupDigits(total.funding))
+  ];
+}
+function totalValue(totals3, prices) {
+  const outflow = worth(outflows(totals3), prices);
+  const funding = worth(fundings(totals3), prices);
+  if (!prices || !outflow) return null;
+  const figures2 = [t("overviewTotalValue", outflow), funding && t("overviewFunded", funding)].filter(Boolean).join(" · ");
+  return h("p", "total-value", h("strong", "", figures2), " ", h("span", "soft", t("pricesOf", prices.date)));
 }
 function content3({ value, error, days }, choose) {
   if (!value) return failure(error);
   if (!value.outflow) return notice("info", t("overviewIndexing", groupDigits(String(value.behind))));
-  const totals2 = completeTotals(value, days);
-  if (!totals2) return notice("info", t("overviewArchive", formatDate(value.outflow.incomplete_before ?? 0)));
-  const shown = totals2.find(({ asset }) => asset === choice.asset) ?? totals2[0];
-  if (!shown) return empty(t("overviewNoPayments", formatDays(days)), t("overviewNoPaymentsHelp"));
-  const assets = totals2.map((one) => option({ asset: one.asset }, one === shown, choose, assetSummary(one)));
+  const totals3 = completeTotals(value, days);
+  if (!totals3) return notice("info", t("overviewArchive", formatDate(value.outflow.incomplete_before ?? 0)));
+  const shown = totals3.find(({ asset }) => asset === choice.asset) ?? totals3[0];
+  const missing = gapNotice(gaps(value.coverage, days[0]));
+  if (!shown)
+    return [
+      missing,
+      empty(t("overviewNoPayments", formatDays(days)), t("overviewNoPaymentsHelp"), t("sentenceGap"), t("oneLog"))
+    ];
+  const assets = totals3.map(
+    (one) => option({ asset: one.asset }, one === shown, choose, assetSummary(one, value.prices))
+  );
   const link2 = h(
     "a",
     { href: activityLink(days, shown.asset) },
     userText(t("overviewShowPayments", assetName(shown.asset)))
   );
   return [
+    missing,
+    totalValue(totals3, value.prices),
     h(
       "div",
       "outflow",
       h("div", { class: "assets", role: "group", "aria-label": t("overviewAsset") }, assets),
       h("div", "chart", chart(shown, formatDays(days)))
     ),
-    h("div", "split foot", hint(t("overviewOutflowHelp", zoneName())), link2)
+    h("div", "split foot", hint(t("overviewOutflowHelp", zoneName()), t("sentenceGap"), t("oneLog")), link2)
   ];
 }
 function outflowCard(session, first) {
@@ -10710,10 +11001,10 @@ function ruleRow({ id, forbids, description, source: source2 }, words) {
 }
 function rulesTab(rules2, vocabulary) {
   if (rules2.length === 0) return card(t("permissions"), empty(t("noRules"), t("noRulesAdvice")));
-  const all = [...rules2.filter((rule) => rule.forbids), ...rules2.filter((rule) => !rule.forbids)].map((rule) => {
-    const words = ruleWords(rule, vocabulary);
-    const text = [rule.source, ...[words.head, ...words.conditions].map(plainText)].join("\n").toLowerCase();
-    return { rule, words, text };
+  const all = [...rules2.filter((rule2) => rule2.forbids), ...rules2.filter((rule2) => !rule2.forbids)].map((rule2) => {
+    const words = ruleWords(rule2, vocabulary);
+    const text = [rule2.source, ...[words.head, ...words.conditions].map(plainText)].join("\n").toLowerCase();
+    return { rule: rule2, words, text };
   });
   const search = h("input", { type: "search" });
   const list = h("ul", "policy-list");
@@ -10724,7 +11015,7 @@ function rulesTab(rules2, vocabulary) {
     const found = all.filter(({ text }) => terms.every((term) => text.includes(term)));
     fill(
       list,
-      found.slice(0, max).map(({ rule, words }) => ruleRow(rule, words))
+      found.slice(0, max).map(({ rule: rule2, words }) => ruleRow(rule2, words))
     );
     fill(count3, t("rulesShown", Math.min(max, found.length), all.length));
     more.hidden = found.length <= max;

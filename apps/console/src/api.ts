@@ -65,7 +65,7 @@ export interface PendingRequest {
   bundle: string;
   text: string;
   words: string | null;
-  /** The facts that `text` lacks under bundle editions 1 to 3, in lines like those of `text`. Nobody signs them. */
+  /** The facts that `text` lacks under an older bundle edition, in lines like those of `text`. Nobody signs them. */
   unsigned_facts: string;
   expires: number;
   state: string;
@@ -87,7 +87,46 @@ export interface PendingRequest {
     decimals: number | null;
     asset: string | null;
   }[];
-  advice: { first_count: number; first: string[]; alike: [string, string][] } | null;
+  advice: {
+    first_count: number;
+    first: string[];
+    alike: [string, string][];
+    paid: { address: string; asset: string; count: number; amount: string }[];
+  } | null;
+  /** Why it waits. Nobody signs this. */
+  reasons: {
+    rules: { id: string; description: string; needed: Quorum[] }[];
+    asked: boolean;
+    limits: { limit: string; max: string; used: string; unit: string; window_ms: number }[];
+    risks: RiskVerdict[];
+    value: { amount: string; currency: string; as_of_ms: number; partial: boolean } | null;
+  } | null;
+}
+
+/** Without a verdict and a score, the request has no valid attestation from the provider. */
+export interface RiskVerdict {
+  provider: string;
+  verdict: string | null;
+  score: number | null;
+  built_in: boolean;
+  flagged: boolean;
+}
+
+/** The policy's prices of the assets in a response. Values have `decimals` places. */
+export interface PriceList {
+  currency: string;
+  decimals: number;
+  date: string;
+  listed: Record<string, string>;
+}
+
+/** What the node's log lacks in the period of a query. */
+export interface Coverage {
+  node: string;
+  witness: boolean;
+  downtimes: { since: number; until: number }[];
+  missing_until: number | null;
+  retained_from: number | null;
 }
 
 export interface IndexedPayment {
@@ -101,6 +140,8 @@ export interface IndexedPayment {
 /** A request in the search index (`Entry` of support/search-index). Absent texts are empty. */
 export interface ActivityEntry {
   time: number;
+  /** The time of the first signature. */
+  signed: number | null;
   tenant: string;
   id: string;
   client: string;
@@ -121,9 +162,13 @@ export interface ActivityEntry {
   chain: string;
   transaction: string;
   fee: { amount: string; asset: string } | null;
-  totals: { flow: "out" | "internal" | "card"; asset: string; amount: string; count: number }[];
+  totals: { flow: "out" | "funding" | "internal" | "card"; asset: string; amount: string; count: number }[];
+  risks: RiskVerdict[];
+  /** The number of payments and of fundings. */
   payment_count: number;
   payments: IndexedPayment[];
+  /** Payments to the key's own deposit addresses. */
+  funding: IndexedPayment[];
   consolidations: IndexedPayment[];
   allowances: IndexedPayment[];
   approvers: string[];
@@ -136,6 +181,7 @@ export interface RequestDetails {
   entry: ActivityEntry | null;
   story: { leaf: number; time: number; kind: string; who: string; detail: string }[];
   pending: PendingRequest | null;
+  prices: PriceList | null;
 }
 
 export interface Change {

@@ -15,6 +15,7 @@ export function login(nodeInfo: NodeInfo): Child {
       challenge,
       touch: await getAssertion(nodeInfo, await contentDigest(LOGIN, utf8(challenge)), [], trial),
     });
+    if (!(await fetchNodeInfo()).me) throw new Error(t("loginLost"));
     redraw();
   };
   const isTrial = nodeInfo.trial.length > 0;

@@ -9,14 +9,14 @@ export const KINDS = ["payment", "admin", "other"] as const;
 
 export type Kind = (typeof KINDS)[number];
 
-const NAMES = ["text", "key", "chain", "asset", "state", "since", "until", "least", "most"] as const;
+const NAMES = ["text", "key", "chain", "asset", "state", "dates", "since", "until", "least", "most"] as const;
 
 type Name = (typeof NAMES)[number];
 
 /** The fields that are set, as the URL has them. */
 export type Filters = Partial<Record<Name, string>>;
 
-const ONLY_FOR_PAYMENTS: Name[] = ["chain", "asset", "least", "most"];
+const ONLY_FOR_PAYMENTS: Name[] = ["chain", "asset", "dates", "least", "most"];
 
 const NOT_CARRIED_OUT = ["refused", "rejected", "cancelled", "expired", "failed"];
 
@@ -44,9 +44,10 @@ export function linkToActivity(kind: Kind, filters: Filters): string {
 }
 
 /** The node's form of the filters. Dates are days in this device's time zone. */
-export const toNodeFilter = (kind: Kind, { since, until, ...others }: Filters): object => ({
+export const toNodeFilter = (kind: Kind, { dates, since, until, ...others }: Filters): object => ({
   ...others,
   kind,
+  by_signature: dates === "signature",
   since: since ? Date.parse(`${since}T00:00`) : null,
   until: until ? Date.parse(`${until}T24:00`) : null,
 });
@@ -68,6 +69,10 @@ export class FilterForm {
     chain: dropdown([["", t("any")]]),
     asset: dropdown([["", t("any")]]),
     state: dropdown([["", t("any")]]),
+    dates: dropdown([
+      ["", t("activityOfRequest")],
+      ["signature", t("activityOfSignature")],
+    ]),
     since: h("input", { type: "date", max: "9999-12-31", min: "1970-01-02" }),
     until: h("input", { type: "date", max: "9999-12-31", min: "1970-01-02" }),
     least: h("input", { inputmode: "decimal" }),

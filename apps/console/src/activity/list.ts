@@ -1,6 +1,7 @@
 // The "Activity" screen: searches requests and exports them as CSV.
 
-import { type ActivityEntry, callWhenIndexed } from "../api.js";
+import { type ActivityEntry, type Coverage, callWhenIndexed, type PriceList } from "../api.js";
+import { gapNotice, gaps } from "../coverage.js";
 import { type Child, download, fill, h, StatusArea } from "../dom.js";
 import { formatTime, language, t } from "../i18n.js";
 import { empty, hint, loading, tabs } from "../ui.js";
@@ -12,8 +13,8 @@ interface SearchPage {
   entries: ActivityEntry[];
   next: string;
   behind: number;
-  /** The node may lack requests from before this time. 0 if it has them all. */
-  complete_since: number;
+  coverage: Coverage;
+  prices: PriceList | null;
 }
 
 /** One search and its results. A newer search replaces the whole element, so a late answer cannot overwrite it. */
@@ -42,7 +43,7 @@ class Search {
       const [page] = await Promise.all([this.fetch<SearchPage>("search", ""), alongside]);
       if (page.entries.length === 0) return this.showNothing(page);
       this.buttons.append(this.status.button(t("csv"), "small", () => this.exportCsv()));
-      this.show(page, []);
+      this.show(page);
     };
     void this.status.run(work).then(() => this.body.querySelector(".loading")?.remove());
   }
@@ -54,17 +55,20 @@ class Search {
     return result;
   }
 
-  private show(page: SearchPage, earlier: ActivityEntry[]): void {
-    const all = [...earlier, ...page.entries];
+  private show(page: SearchPage, earlier?: SearchPage): void {
+    const all = [...(earlier?.entries ?? []), ...page.entries];
+    const prices = page.prices && { ...page.prices, listed: { ...earlier?.prices?.listed, ...page.prices.listed } };
     const more = async () => {
-      this.show(await this.fetch("search", page.next), all);
+      this.show(await this.fetch("search", page.next), { ...page, entries: all, prices });
       // The button that had the focus is gone.
       const links = this.body.querySelectorAll<HTMLElement>("[data-step]");
       links[Math.min(all.length, links.length - 1)]?.focus();
     };
     fill(this.total, t(page.next ? "foundMore" : "found", count(all.length)));
     const moreButton = page.next && h("div", "row more", this.status.button(t("more"), "", more));
-    fill(this.body, h("div", "card", activityTable(this.kind, all), moreButton), this.remarks(page));
+    // A list that continues ends at its oldest request, so earlier gaps do not matter yet.
+    const missing = gapNotice(gaps(page.coverage, page.next ? all.at(-1)?.time : 0));
+    fill(this.body, missing, h("div", "card", activityTable(this.kind, all, prices), moreButton), this.remarks(page));
   }
 
   private async showNothing(page: SearchPage): Promise<void> {
@@ -78,15 +82,18 @@ class Search {
     fill(this.total, t("found", 0));
     fill(
       this.body,
+      gapNotice(gaps(page.coverage)),
       h("div", "card", empty(t(this.isFiltered ? "nothingFound" : "activityNone"), advice)),
       this.remarks(page),
     );
   }
 
-  private remarks({ complete_since }: SearchPage): Child {
+  private remarks({ coverage, prices }: SearchPage): Child {
     return [
       hint(t(`activity remark ${this.kind}`)),
-      complete_since > 0 && hint(t("completeSince", formatTime(complete_since))),
+      this.kind === "payment" && prices && hint(t("pricesOf", prices.date)),
+      coverage.retained_from !== null && hint(t("completeSince", formatTime(coverage.retained_from))),
+      hint(t("oneLog")),
     ];
   }
 

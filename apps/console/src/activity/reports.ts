@@ -2,9 +2,10 @@
 
 import { callWhenIndexed, now } from "../api.js";
 import { type Child, type Column, download, field, fill, h, pre, StatusArea, table, userText } from "../dom.js";
-import { groupDigits, language, locale, type MessageKey, t, tryTranslate } from "../i18n.js";
+import { formatAmount } from "../format.js";
+import { formatList, groupDigits, language, locale, type MessageKey, t, tryTranslate } from "../i18n.js";
 import { schemeName } from "../keys/words.js";
-import { card, columns, hint, loading, stats } from "../ui.js";
+import { card, columns, hint, loading, notice, stats } from "../ui.js";
 import { assetName, count, money, reasonWords, stateName } from "./words.js";
 
 /** `Table` of support/search-index/src/report.rs. */
@@ -20,7 +21,7 @@ interface Table {
 }
 
 interface ReportResponse {
-  report: { tables: Table[] };
+  report: { tables: Table[]; has_gaps: boolean };
   behind: number;
 }
 
@@ -28,8 +29,8 @@ type Layout = [Column[], Child[][]];
 
 const DAY_MS = 86_400_000;
 
-/** Stands for the key in a sum over several keys. */
-const ALL_KEYS = "*";
+/** Stands for the key in a sum over several keys, and for the asset in a total of values. */
+const ALL = "*";
 
 const PERIOD_FORMAT = new Intl.DateTimeFormat(locale, {
   year: "numeric",
@@ -38,8 +39,11 @@ const PERIOD_FORMAT = new Intl.DateTimeFormat(locale, {
   timeZone: "UTC",
 });
 
+/** The tables at the top, in their order. */
+const FIRST = ["summary", "totals", "payments"];
+
 /** The tables that are narrow enough to stand side by side. */
-const NARROW = ["signatures", "refusals", "approvals", "limits"];
+const NARROW = ["signatures", "approvals", "limits"];
 
 /** The label for the number in an event's detail. */
 const NUMBERED: Record<string, MessageKey> = {
@@ -76,7 +80,7 @@ function payments({ columns, codes }: Table): Layout {
   const max = new Map<string, number>();
   for (const [, , asset = "", , , amount] of codes) max.set(asset, Math.max(max.get(asset) ?? 0, Number(amount)));
   const row = ([tenant, key, asset = "", state = "", payments, amount = "0"]: string[]) => [
-    key === ALL_KEYS ? t("reportAllKeys") : key,
+    key === ALL ? t("reportAllKeys") : key,
     tenant,
     userText(assetName(asset)),
     state === "signed" ? t("state signed only") : stateName(state),
@@ -87,15 +91,35 @@ function payments({ columns, codes }: Table): Layout {
   return [[key, tenant, ...others].map((name, column) => [name, column < 4 ? "" : "number"]), codes.map(row)];
 }
 
+/** The currency is a column of its own only for programs. */
+function totals({ columns, rows, codes }: Table): Layout {
+  const row = ([asset = "", outflow = "", funding = "", ...values]: string[], index: number) => {
+    const currency = values.pop() ?? "";
+    const cells = [...[outflow, funding].map(groupDigits), ...values.map((one) => one && formatAmount(one, currency))];
+    if (asset !== ALL) return [userText(assetName(asset)), ...cells];
+    return [rows[index]?.[0] ?? "", ...cells].map((cell) => cell && h("strong", "", cell));
+  };
+  return [columns.slice(0, 5).map((name, column) => [name, column === 0 ? "" : "number"]), codes.map(row)];
+}
+
+/** One row for each reason, so that its sentence appears once. The rules that gave it follow with their counts. */
 function denials({ columns, codes }: Table): Layout {
-  const max = largest(codes.map((row) => row[3] ?? ""));
-  const row = ([reason = "", rule, , times = "0"]: string[]) => [
+  const byReason = new Map<string, { times: number; rules: string[] }>();
+  for (const [reason = "", rule, , times = "0"] of codes) {
+    const group = byReason.get(reason) ?? { times: 0, rules: [] };
+    group.times += Number(times);
+    if (rule) group.rules.push(`${rule} (${groupDigits(times)})`);
+    byReason.set(reason, group);
+  }
+
+  const commonestFirst = [...byReason].sort(([, a], [, b]) => b.times - a.times);
+  const max = commonestFirst[0]?.[1].times ?? 0;
+  const rows = commonestFirst.map(([reason, { times, rules }]) => [
     reasonWords(reason),
-    rule,
-    withBar(groupDigits(times), times, max),
-  ];
-  const commonestFirst = [...codes].sort((a, b) => Number(b[3]) - Number(a[3]));
-  return [[t("reason"), [t("rule"), "nowrap"], [columns[3] ?? "", "number"]], commonestFirst.map(row)];
+    formatList(rules),
+    withBar(count(times), String(times), max),
+  ]);
+  return [[t("reason"), t("rule"), [columns[3] ?? "", "number"]], rows];
 }
 
 /** The node joins an event's detail and its actor with a space. Only the change of a token domain has spaces itself. */
@@ -128,6 +152,7 @@ function checks({ columns, rows }: Table): Layout {
 }
 
 const LAYOUTS: Record<string, (table: Table) => Layout> = {
+  totals,
   payments,
   refusals: denials,
   rules: changes,
@@ -136,7 +161,7 @@ const LAYOUTS: Record<string, (table: Table) => Layout> = {
   roots: checks,
 };
 
-function renderTable(source: Table): Child {
+function renderTable(source: Table, hasGaps: boolean): Child {
   const { id, title, rows, codes, remark } = source;
   if (id === "summary") {
     const figure = ([label, value = ""]: string[], index: number) =>
@@ -146,7 +171,7 @@ function renderTable(source: Table): Child {
         hint(codes[index]?.[0] === "Refusals" ? t("reportRefusals") : label),
         h("strong", "", groupDigits(value)),
       );
-    return [stats(rows.map(figure)), remark && h("p", "soft", remark)];
+    return [remark && (hasGaps ? notice("warn", remark) : h("p", "soft", remark)), stats(rows.map(figure))];
   }
   const [headings, cells] = (LAYOUTS[id] ?? counts)(source);
   const style = id === "payments" ? "payment-totals" : LAYOUTS[id] === changes ? "change-log" : "";
@@ -158,10 +183,11 @@ function renderTable(source: Table): Child {
   );
 }
 
-function renderTables(tables: Table[]): Child {
-  const [narrow, wide] = [true, false].map((isNarrow) => tables.filter(({ id }) => NARROW.includes(id) === isNarrow));
-  const [summary, paid, ...others] = (wide ?? []).map(renderTable);
-  return [summary, paid, columns(narrow?.map(renderTable)), others];
+function renderTables({ tables, has_gaps }: ReportResponse["report"]): Child {
+  const named = (ids: string[]) => ids.flatMap((id) => tables.filter((table) => table.id === id));
+  const render = (all: Table[]) => all.map((table) => renderTable(table, has_gaps));
+  const others = tables.filter(({ id }) => !FIRST.includes(id) && !NARROW.includes(id));
+  return [render(named(FIRST)), columns(render(named(NARROW))), render(others)];
 }
 
 /** The explanation of each error code in the report. The node has them only in English. */
@@ -196,7 +222,7 @@ export function reports(): Child {
       statusArea.button(t("saveReport"), "small", save),
     );
     fill(statusArea.element);
-    fill(result, h("div", "result-head", h("h2", "", title), buttons), renderTables(report.tables));
+    fill(result, h("div", "result-head", h("h2", "", title), buttons), renderTables(report));
   };
   void statusArea.run(generate).then(() => result.querySelector(".loading")?.remove());
   return [

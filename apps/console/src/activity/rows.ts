@@ -1,13 +1,14 @@
 // The tables of the "Activity" screen, one for each kind of request.
 
-import type { ActivityEntry } from "../api.js";
+import type { ActivityEntry, PriceList } from "../api.js";
 import { linkTo } from "../approvals/summary.js";
 import { type Child, code, h, table, userText } from "../dom.js";
 import { checksummed } from "../format.js";
-import { formatList, t } from "../i18n.js";
+import { formatList, formatTime, t } from "../i18n.js";
 import { badge, hint, time } from "../ui.js";
+import { worth } from "../value.js";
 import type { Kind } from "./filters.js";
-import { actionWords, amounts, count, money, network, stateDetail, stateWords } from "./words.js";
+import { actionWords, amounts, count, holdings, money, network, stateDetail, stateWords } from "./words.js";
 
 const link = (entry: ActivityEntry, ...content: Child[]): HTMLElement =>
   h("a", { href: linkTo(entry), "data-step": "" }, content);
@@ -16,12 +17,17 @@ const note = ({ note }: ActivityEntry): Child => note && h("div", "soft hint cli
 
 function state(entry: ActivityEntry): Child {
   const detail = stateDetail(entry);
-  return [badge(...stateWords(entry)), detail && hint(userText(detail))];
+  const isFlagged = entry.risks.some(({ flagged }) => flagged);
+  return [
+    badge(...stateWords(entry)),
+    isFlagged && [" ", badge("warn", t("riskFlagged"))],
+    detail && hint(userText(detail)),
+  ];
 }
 
 /** The first payee by name, or else by its whole address. */
 function payee(entry: ActivityEntry): Child {
-  const first = entry.payments[0] ?? entry.allowances[0];
+  const first = entry.payments[0] ?? entry.funding[0] ?? entry.allowances[0];
   if (!first) return userText(actionWords(entry));
   const name = first.payee ? userText(first.payee) : code(checksummed(first.address));
   if (entry.payment_count === 0) return [t("activityAllowanceFor"), " ", name];
@@ -29,12 +35,22 @@ function payee(entry: ActivityEntry): Child {
   return [name, others > 0 && [" ", h("span", "soft nowrap", t("activityAndMore", count(others)))]];
 }
 
-function paymentRow(entry: ActivityEntry): Child[] {
+/** The signature has a line of its own if it came later than the request, at the precision that is shown. */
+function times({ time: requested, signed }: ActivityEntry): Child {
+  const isLater = signed !== null && formatTime(signed) !== formatTime(requested);
+  return [time(requested), isLater && hint(t("state signed"), " ", time(signed))];
+}
+
+function paymentRow(entry: ActivityEntry, prices: PriceList | null): Child[] {
   const totals = amounts(entry).map((total) => h("div", "", userText(total)));
   const isDecoded = ["transaction", "allowance", "payment_file"].includes(entry.content);
+  const value = worth(holdings(entry), prices);
   return [
-    time(entry.time),
-    link(entry, totals.length > 0 ? totals : t(isDecoded ? "activityNoAmount" : "activityUnknownAmount")),
+    times(entry),
+    [
+      link(entry, totals.length > 0 ? totals : t(isDecoded ? "activityNoAmount" : "activityUnknownAmount")),
+      value && hint(value),
+    ],
     [h("div", "", payee(entry)), note(entry)],
     entry.key,
     network(entry),
@@ -52,7 +68,7 @@ function actionRow(entry: ActivityEntry): Child[] {
   ];
 }
 
-export function activityTable(kind: Kind, entries: ActivityEntry[]): HTMLElement {
+export function activityTable(kind: Kind, entries: ActivityEntry[], prices: PriceList | null): HTMLElement {
   const columns: [string, string][] =
     kind === "payment"
       ? [
@@ -70,7 +86,8 @@ export function activityTable(kind: Kind, entries: ActivityEntry[]): HTMLElement
           [t("requestedBy"), "with"],
           [t("activityResult"), "result"],
         ];
-  const result = table(columns, entries.map(kind === "payment" ? paymentRow : actionRow), true);
+  const rows = entries.map((entry) => (kind === "payment" ? paymentRow(entry, prices) : actionRow(entry)));
+  const result = table(columns, rows, true);
   result.className = `activity-table ${kind === "payment" ? "of-payments" : "of-actions"}`;
   return result;
 }

@@ -4,6 +4,7 @@ import type { ActivityEntry } from "../api.js";
 import { chainName, checksummed, formatAmount } from "../format.js";
 import { groupDigits, t, tryTranslate } from "../i18n.js";
 import type { Tone } from "../ui.js";
+import type { Holding } from "../value.js";
 
 const TONES: Record<string, Tone> = {
   asked: "warn",
@@ -60,12 +61,15 @@ export function actionWords(entry: ActivityEntry): string {
   return words(`${operation} ${variant}`) ?? words(operation) ?? t("activityUnknownAction", key, operation);
 }
 
-/** One total for each asset that leaves. A consolidation has only internal totals. */
-export function amounts({ totals, allowances }: ActivityEntry): string[] {
-  const leaving = totals.filter(({ flow }) => flow !== "internal");
-  if (leaving.length > 0) return leaving.map(money);
-  return totals.length > 0 ? totals.map(money) : allowances.map(money);
+/** One total for each asset that is paid. A consolidation has only internal totals. */
+export function holdings({ totals, allowances }: ActivityEntry): (Holding & { flow?: string })[] {
+  const paid = totals.filter(({ flow }) => flow !== "internal");
+  if (paid.length > 0) return paid;
+  return totals.length > 0 ? totals : allowances;
 }
+
+export const amounts = (entry: ActivityEntry): string[] =>
+  holdings(entry).map((total) => (total.flow === "funding" ? t("activityFunding", money(total)) : money(total)));
 
 export function network({ chain, content, operation }: ActivityEntry): string {
   if (chain) return chainName(chain);

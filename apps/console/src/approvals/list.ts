@@ -2,7 +2,7 @@
 
 import type { PendingRequest, Session } from "../api.js";
 import { type Child, type Column, code, fill, h, StatusArea, table, userText } from "../dom.js";
-import { checksummed } from "../format.js";
+import { checksummed, formatAmount } from "../format.js";
 import { formatList, t } from "../i18n.js";
 import { BATCH_MAX } from "../passkey.js";
 import { badge, empty, hint, notice, time } from "../ui.js";
@@ -12,7 +12,19 @@ import { find } from "./grammar.js";
 import { type ApprovalText, parseApprovalText, textOf } from "./parse.js";
 import { payeeName, renderPending, stillNeeded } from "./payment.js";
 import { lineText } from "./phrase.js";
-import { fetchWaiting, formatTotals, linkTo, payeeCount, severity, summarize, title, type Waiting } from "./summary.js";
+import { isFlagged } from "./reasons.js";
+import {
+  fetchWaiting,
+  formatTotals,
+  isAllowance,
+  linkTo,
+  markLabel,
+  payeeCount,
+  severity,
+  summarize,
+  title,
+  type Waiting,
+} from "./summary.js";
 
 /** A whole page can be approved with one passkey signature. It is also `PAGE_MAX` in the node's pending.rs. */
 const PAGE_SIZE = BATCH_MAX;
@@ -28,7 +40,7 @@ function counterparty({ payments, lines }: ApprovalText): Child {
   const [first] = payments;
   if (payeeCount(payments) > 1) return t("approvalPayees", payments.length, payeeCount(payments));
   if (first) return [payeeName(first), code(checksummed(first.address))];
-  const allowance = lines.find(({ kind }) => kind === "allowance" || kind === "unlimitedAllowance");
+  const allowance = lines.find(isAllowance);
   const spender = allowance && "slots" in allowance ? allowance.slots[0] : null;
   if (!allowance || spender?.kind !== "address") return null;
   return [h("div", "", h("strong", "", userText(textOf(allowance, "policyName")))), code(checksummed(spender.text))];
@@ -40,10 +52,12 @@ function row(request: PendingRequest, box: Child): Child[] {
   const [chain] = find(text.headline, "chain");
   const link = h("a", { href: linkTo(request), class: "clamped", "data-step": "" }, userText(title(text)));
   const place = chain && text.payments.length > 0 ? [lineText(chain), request.key] : [request.key];
-  const mark = tone && badge(tone, t(tone === "bad" ? "approvalWarning" : "approvalCheck"));
+  const mark = tone && badge(tone, markLabel(request, t(tone === "bad" ? "approvalWarning" : "approvalCheck")));
+  const value = request.reasons?.value;
+  const worth = value && !value.partial && hint(formatAmount(value.amount, value.currency));
   const note = textOf(text.lines.find(({ kind }) => kind === "note") ?? null, "text");
   return [
-    h("div", "lead", box, h("div", "", link, hint(place.filter(Boolean).join(" · ")), mark)),
+    h("div", "lead", box, h("div", "", link, worth, hint(place.filter(Boolean).join(" · ")), mark)),
     request.words ? counterparty(text) : h("span", "soft", t("approvalTruncated")),
     note && h("div", "clamped", userText(note)),
     [formatList(request.approved) || t("approvalNoneYet"), hint(t("approvalNeeds", stillNeeded(request)))],
@@ -87,7 +101,9 @@ function selectable(requests: PendingRequest[], count: number, main: HTMLElement
   const reviewButton = h("button", { type: "button", class: "primary" });
   reviewButton.onclick = () => onReview(requests.filter((request) => selected.has(request)));
   const box = (request: PendingRequest) => {
-    if (!request.words || request.text.length > BATCHED_TEXT_MAX) return h("span", "no-box");
+    // A flagged request must be opened. So must one whose flags this node could not find out.
+    const needsOpening = isFlagged(request) || !request.reasons;
+    if (needsOpening || !request.words || request.text.length > BATCHED_TEXT_MAX) return h("span", "no-box");
     const input = h("input", { type: "checkbox", "aria-label": t("selectForBatch", summarize(request)) });
     input.onchange = () => {
       if (input.checked) selected.add(request);

@@ -1,7 +1,8 @@
 // Renders a pending request in full. What it does comes from the text that the approver signs, except in the part that
 // is marked as not signed.
 
-import type { PendingRequest, Quorum } from "../api.js";
+import { count, money } from "../activity/words.js";
+import type { PendingRequest } from "../api.js";
 import { type Child, code, collapsible, definitionList, h, pre, table, userText } from "../dom.js";
 import { checksummed, formatAmount } from "../format.js";
 import { formatList, formatTime, formatUnits, groupDigits, t, tryTranslate } from "../i18n.js";
@@ -16,7 +17,8 @@ import {
   textOf,
 } from "./parse.js";
 import { lineText, renderLine } from "./phrase.js";
-import { fundsCustomer, payeeCount, remainingAfter, title, warningLines } from "./summary.js";
+import { quorums, valueLine, whyItWaits } from "./reasons.js";
+import { fundsCustomer, hasParties, isAllowance, payeeCount, remainingAfter, title, warningLines } from "./summary.js";
 
 /** The payments that are shown at first. The rest are one click away, and are built only then: there may be thousands. */
 const OPEN_ROWS_MAX = 5;
@@ -33,9 +35,6 @@ export const payee = (name: string, to: string): Child => [
   name && [h("strong", "", userText(name)), h("br", "")],
   address(to),
 ];
-
-export const quorums = (all: Quorum[]): string =>
-  formatList(all.map(({ persons, group }) => t("quorum", persons, group)));
 
 export const stillNeeded = ({ needs }: PendingRequest): string =>
   formatList(needs.map((paths) => paths.map((path) => quorums(path.missing)).join(t("or"))));
@@ -80,13 +79,29 @@ function redWarnings({ advice }: PendingRequest, text: ApprovalText): Child {
   );
 }
 
+function newParties(count: number, text: ApprovalText): string {
+  if (text.lines.some(isAllowance) || text.payments.length === 0) return t("firstParties", count);
+  return payeeCount(text.payments) === 1 ? t("firstPayment") : t("firstPayments", count);
+}
+
+/** How often and how much the key has paid each party. `namesParty` puts the address before the figures. */
+function paidBefore({ advice }: PendingRequest, namesParty: boolean): Child[] {
+  return (advice?.paid ?? []).map((paid) =>
+    h(
+      "div",
+      "",
+      namesParty && [code(checksummed(paid.address)), " "],
+      userText(t(paid.count === 1 ? "paidOnce" : "paidTimes", money(paid), count(paid.count))),
+    ),
+  );
+}
+
 function amberWarnings({ advice, again, stopped, limits }: PendingRequest, text: ApprovalText): Child {
-  const isSingle = payeeCount(text.payments) === 1;
   const messages = [
     text.headline.kind === "undecoded" && t("approvalUndecoded"),
     fundsCustomer(text) && t("approvalFundsCustomer"),
-    !advice && text.payments.length > 0 && t("payeeUnchecked"),
-    advice && advice.first_count > 0 && (isSingle ? t("firstPayment") : t("firstPayments", advice.first_count)),
+    !advice && hasParties(text) && t("payeeUnchecked"),
+    advice && advice.first_count > 0 && newParties(advice.first_count, text),
     again && t("approveAgain"),
     stopped && t("blocked", tryTranslate(stopped) ?? stopped),
     ...limits.map((limit) => remainingAfter(limit) < 0n && t("budgetExceeded", limit.limit, units(limit, limit.left))),
@@ -112,10 +127,13 @@ function facts(request: PendingRequest, text: ApprovalText): Child {
   const limits = request.limits.filter((limit) => remainingAfter(limit) >= 0n);
   const budget = (limit: (typeof limits)[number]) =>
     t("budgetRemaining", units(limit, remainingAfter(limit)), units(limit, limit.max), limit.limit);
-  const newPayees = payeeCount(payments) === 1 ? [] : (request.advice?.first ?? []);
+  const hasOnePayee = payeeCount(payments) === 1 && !lines.some(isAllowance);
+  const newPayees = hasOnePayee ? [] : (request.advice?.first ?? []);
+  const paid = paidBefore(request, !hasOnePayee);
   const requester = key ? t("withKey", client, request.tenant, key) : t("approvalClient", client, request.tenant);
   return definitionList([
-    [t("note"), each(ofKind("note"))],
+    [t("paidBefore"), paid.length > OPEN_ROWS_MAX ? collapsible(t("show"), paid) : paid],
+    [t("approvalNote"), each(ofKind("note"))],
     [t("requestedBy"), client && requester],
     [t("approvalFee"), each(ofKind("fee"))],
     [t("approvalToken"), Array.from(tokens, ([at, symbol]) => h("div", "", `${symbol} `, code(checksummed(at))))],
@@ -151,7 +169,7 @@ function unsignedFacts(request: PendingRequest): Child {
   );
 }
 
-/** The order is that of a phone's first screen: the amount, the payee, and the red warnings. */
+/** The order is that of a phone's first screen: why the request waits, the amount, the payee, and the red warnings. */
 export function renderPending(request: PendingRequest): Child {
   const text = parseApprovalText(request.text);
   const { headline, payments, lines } = text;
@@ -160,9 +178,12 @@ export function renderPending(request: PendingRequest): Child {
   const isAmount = heading !== lineText(headline);
   const kind = isLong(headline) ? null : renderLine(headline);
   const quoted = lines.filter((line) => line.kind === "quote").map((line) => textOf(line, "text"));
+  const value = valueLine(request);
   return [
+    whyItWaits(request),
     h("h2", isAmount ? "amount" : "verdict", isAmount ? heading : (kind ?? t("request"))),
     isAmount && h("div", "soft", kind),
+    value && hint(value),
     only && h("div", "payee", payeeName(only), address(only.address), remarks(only)),
     redWarnings(request, text),
     amberWarnings(request, text),

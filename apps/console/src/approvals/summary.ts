@@ -14,6 +14,7 @@ import {
   totals,
 } from "./parse.js";
 import { lineText } from "./phrase.js";
+import { isFlagged } from "./reasons.js";
 
 /** One page of the requests that wait for the user, followed by those that wait only for others. */
 export interface Waiting {
@@ -62,6 +63,12 @@ export function summarize(request: PendingRequest): string {
 export const warningLines = ({ lines }: ApprovalText, tone: "bad" | "warn"): Line[] =>
   lines.filter(({ kind }) => (tone === "bad" ? RED_LINES : AMBER_LINES).includes(kind));
 
+export const isAllowance = ({ kind }: Line): boolean => kind === "allowance" || kind === "unlimitedAllowance";
+
+/** Whether a payee or a spender gains from the request. */
+export const hasParties = ({ payments, lines }: ApprovalText): boolean =>
+  payments.length > 0 || lines.some(isAllowance);
+
 export const fundsCustomer = ({ payments }: ApprovalText): boolean =>
   payments.some(({ remarks }) => remarks.some((remark) => find(remark, "funding").length > 0));
 
@@ -75,9 +82,13 @@ export function severity(request: PendingRequest, text = parseApprovalText(reque
   const unsigned = parseUnsigned(request);
   const warns = (tone: "bad" | "warn") => [text, unsigned].some((one) => warningLines(one, tone).length > 0);
   if (advice?.alike.length || warns("bad")) return "bad";
-  const isUnusual = text.headline.kind === "undecoded" || fundsCustomer(text) || warns("warn");
-  const isNew = advice ? advice.first_count > 0 : text.payments.length > 0;
+  const isUnusual = isFlagged(request) || text.headline.kind === "undecoded" || fundsCustomer(text) || warns("warn");
+  const isNew = advice ? advice.first_count > 0 : hasParties(text);
   return isUnusual || isNew || again || stopped || limits.some((limit) => remainingAfter(limit) < 0n) ? "warn" : null;
 }
+
+/** The label of a request's mark in a list. */
+export const markLabel = (request: PendingRequest, usual: string): string =>
+  isFlagged(request) ? t("riskFlagged") : usual;
 
 export const hasWarning = (request: PendingRequest): boolean => severity(request) !== null;

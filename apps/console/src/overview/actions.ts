@@ -1,7 +1,7 @@
 // The items that need the user's action: approvals, drafts to sign, a renewal, proposals to review, and freezes.
 
 import type { PendingRequest, Session } from "../api.js";
-import { linkTo, severity, summarize, type Waiting } from "../approvals/summary.js";
+import { linkTo, markLabel, severity, summarize, type Waiting } from "../approvals/summary.js";
 import { type Child, h, userText } from "../dom.js";
 import { formatList, formatRelative, formatTime, groupDigits, t } from "../i18n.js";
 import type { Health } from "../operations/health.js";
@@ -34,7 +34,7 @@ function request(pending: PendingRequest): HTMLElement {
     ` · ${t("overviewExpires", formatRelative(pending.expires))}`,
   ];
   const tone = severity(pending);
-  const warning = tone && [" ", badge(tone, t("overviewWarning"))];
+  const warning = tone && [" ", badge(tone, markLabel(pending, t("overviewWarning")))];
   return item(linkTo(pending), t("overviewReview"), summarize(pending), detail, warning);
 }
 

@@ -75,7 +75,17 @@ function figures(period: string, total: Total, asset: string): Child {
       h("strong", "number", userText(formatAmount(total.amount, assetName(asset)))),
       h("span", "soft", ` · ${period} · ${paymentCount(total.count)}`),
     ),
-    h("div", "legend hint", entry("confirmed", t("overviewConfirmed")), " ", entry("unconfirmed", t("overviewSigned"))),
+    h(
+      "div",
+      "legend hint",
+      entry("confirmed", t("overviewConfirmed")),
+      " ",
+      entry("unconfirmed", t("overviewSigned")),
+      Number(total.funding) > 0 && [
+        " ",
+        h("span", "", `${t("funding")} `, h("strong", "number", groupDigits(total.funding))),
+      ],
+    ),
   ];
 }
 
@@ -84,9 +94,10 @@ function dayTable({ asset, days }: AssetTotals): HTMLElement {
     h("a", { href: activityLink([start], asset) }, formatDate(start)),
     ...[String(total.count), total.confirmed, total.unconfirmed].map(groupDigits),
     userText(formatAmount(total.amount, assetName(asset))),
+    groupDigits(total.funding),
   ];
-  const numbers = [t("overviewCount"), t("overviewConfirmed"), t("overviewSigned"), t("overviewTotal")];
-  const rows = days.filter(({ total }) => total.count > 0).map(row);
+  const numbers = [t("overviewCount"), t("overviewConfirmed"), t("overviewSigned"), t("overviewTotal"), t("funding")];
+  const rows = days.filter(({ total }) => total.count > 0 || Number(total.funding) > 0).map(row);
   return table([t("overviewDay"), ...numbers.map((name): [string, string] => [name, "number"])], rows.reverse());
 }
 

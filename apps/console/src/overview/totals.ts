@@ -3,11 +3,12 @@
 import { now } from "../api.js";
 import { formatUnits, locale } from "../i18n.js";
 
-/** Decimal amounts. `confirmed` was reported as final, and `unconfirmed` is signed or sent. */
+/** Decimal amounts. `confirmed` was reported as final, and `unconfirmed` is signed or sent. `funding` is in neither. */
 interface Bucket {
   confirmed: string;
   unconfirmed: string;
   count: number;
+  funding: string;
 }
 
 /** The days with payments of one asset on one chain. A bank payment has no chain. */
@@ -48,10 +49,10 @@ export function midnights(days: number): number[] {
   return Array.from({ length: days + 1 }, (_, index) => midnight(index + 1 - days).getTime());
 }
 
-/** Links to the payments from the first to the last of `days`. */
+/** Links to the payments that were signed from the first to the last of `days`. */
 export function activityLink(days: number[], asset?: string): string {
   const date = (ms = 0) => new Date(ms - new Date(ms).getTimezoneOffset() * 60_000).toISOString().slice(0, 10);
-  const filter = { kind: "payment", ...(asset ? { asset } : {}), since: date(days[0]), until: date(days.at(-1)) };
+  const filter = { ...(asset ? { asset } : {}), dates: "signature", since: date(days[0]), until: date(days.at(-1)) };
   return `#activity/${new URLSearchParams(filter)}`;
 }
 
@@ -84,6 +85,7 @@ function totalOf(buckets: Bucket[], digits: number): Total {
     unconfirmed: pad(unconfirmed),
     amount: pad(sum([confirmed, unconfirmed])),
     count,
+    funding: pad(sum(buckets.map((bucket) => bucket.funding))),
   };
 }
 

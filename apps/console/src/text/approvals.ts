@@ -29,6 +29,42 @@ export const approvals = {
   ],
   firstPayment: ["This key has never paid this payee.", "此密钥从未向该收款方付款。"],
   firstPayments: ["Payees that this key has never paid: {0}.", "此密钥从未付款过的收款方：{0} 个。"],
+  firstParties: [
+    "Spenders or payees that this key has never paid or given an allowance: {0}.",
+    "此密钥从未付款或授权过的被授权方或收款方：{0} 个。",
+  ],
+  paidBefore: ["Paid before", "此前付款"],
+  paidOnce: ["{1} payment of {0}", "{1} 笔，{0}"],
+  paidTimes: ["{1} payments, {0} in all", "{1} 笔，共 {0}"],
+  approvalNote: ["Client’s note", "客户端备注"],
+  whyRule: ["Rule {0} requires approval by {1}.", "规则 {0} 要求 {1}批准。"],
+  whyLimit: [
+    "This passes the {0} in {1} that limit {2} allows without approval. {3} is used.",
+    "限额 {2} 规定每 {1}无需审批的上限为 {0}，已用 {3}，此请求将超出上限。",
+  ],
+  whyAsked: ["The client has asked for approval.", "客户端主动申请了审批。"],
+  riskFlagged: ["Flagged", "风控标记"],
+  riskVerdict: ["Risk verdict", "风控结论"],
+  riskScore: ["score {0}", "评分 {0}"],
+  riskSays: ["The risk provider {0} says “{1}”.", "风控服务商 {0} 的结论是“{1}”。"],
+  riskSilent: ["The request has no valid verdict of the risk provider {0}.", "此请求没有风控服务商 {0} 的有效结论。"],
+  "risk usual": ["The payment fits this key's history.", "此付款符合该密钥的历史规律。"],
+  "risk burst": [
+    "The key has recently paid far more than usual, or the provider's history of it is incomplete.",
+    "该密钥近期的付款远超平常，或风控服务掌握的历史不完整。",
+  ],
+  "risk large": [
+    "The amount is unknown, or far above the usual amounts of this payee or key.",
+    "金额未知，或远高于该收款方或密钥平常的金额。",
+  ],
+  "risk new-payee": [
+    "The key has no established history of paying this payee.",
+    "该密钥与此收款方还没有稳定的付款记录。",
+  ],
+  "risk lookalike": [
+    "The payee is new, and its address resembles that of a known payee.",
+    "这是新的收款方，且其地址与某个已知收款方相似。",
+  ],
   payeeUnchecked: [
     "This node cannot yet check whether the payee is new or resembles another address.",
     "本节点暂时无法判断收款方是否为首次付款或与其他地址相似。",
@@ -83,8 +119,8 @@ export const approvals = {
   approvalOwnAddress: ["This key's own address", "此密钥自己的地址"],
   approvalUnsigned: ["Not signed", "未签名的信息"],
   approvalUnsignedWhy: [
-    "This node decoded these facts too. They are not in the text that you sign, because the policy has an edition before 4.",
-    "此节点还解析出以下信息。由于策略的版次低于 4，它们不在您签名的文本中。",
+    "This node decoded these facts too. They are not in the text that you sign, because the policy has an older edition.",
+    "此节点还解析出以下信息。由于策略的版次较旧，它们不在您签名的文本中。",
   ],
   approvalNameInFile: ["Name in the file: ", "文件中的名称："],
   approvalMorePayments: ["Show the remaining payments ({0})", "显示其余 {0} 笔付款"],
@@ -93,7 +129,7 @@ export const approvals = {
   approvalToken: ["Token contract", "代币合约"],
   terms: ["Details", "详情"],
   approvalValues: ["Signed values", "签名字段"],
-  approvalNewPayees: ["New payees include", "新收款方包括"],
+  approvalNewPayees: ["New parties include", "新的对方包括"],
   similarAddress: [
     "An address resembles another known address. Compare every character.",
     "有地址与另一个已知地址相似，但并不相同。请逐字核对。",

@@ -28,6 +28,35 @@ export const common = {
     "登录后只能查看。每次批准都需要单独验证通行密钥。",
   ],
   loginWithPasskey: ["Log in with a passkey", "使用通行密钥登录"],
+  loginLost: [
+    "The node accepted your login, but its session cookie did not come back. Allow cookies for this address, and check that no proxy removes them.",
+    "节点已接受登录，但没有收到会话 Cookie。请允许此地址使用 Cookie，并确认代理没有将其移除。",
+  ],
+  value: ["Value", "价值"],
+  valueAtLeast: ["at least {0}", "至少 {0}"],
+  valueAt: ["Worth {0} at the policy’s prices of {1}", "按策略中 {1} 的价格计，价值 {0}"],
+  pricesOf: ["Values are at the policy’s prices of {0}.", "价值按策略中 {0} 的价格计算。"],
+  funding: ["Funding of deposit addresses", "向充值地址注资"],
+  gapDown: [
+    "{0} was stopped within these times, and may lack their payments: {1}.",
+    "{0} 曾在以下时段内停机，可能缺少其间的付款：{1}。",
+  ],
+  gapWitness: [
+    "{0} is or was a witness. It may lack every payment that needed no limit and no approval.",
+    "{0} 是（或曾是）见证节点，可能缺少所有不涉及限额和审批的付款。",
+  ],
+  gapJoined: [
+    "{0} is a new or restored machine, and may lack payments before {1}.",
+    "{0} 是新机器或曾被恢复，可能缺少 {1} 之前的付款。",
+  ],
+  gapRemedy: [
+    "For complete figures, run “tally report”, which merges the logs of all signers.",
+    "如需完整数据，请运行“tally report”，它会合并所有签名节点的日志。",
+  ],
+  oneLog: [
+    "This is one node’s log, without what other nodes signed with their own HSMs or while they could not reach it. “tally report” merges the logs of all signers.",
+    "这只是一个节点的日志，不含其他节点用自有 HSM 签名的请求，也不含它们连不上此节点期间签名的请求。“tally report”会合并所有签名节点的日志。",
+  ],
   trialHelp: [
     "This is a development cluster. You do not need a passkey, because the node signs for the user you choose.",
     "这是开发用集群。无需通行密钥，节点会代表所选用户签名。",

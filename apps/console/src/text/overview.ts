@@ -57,9 +57,12 @@ export const overview = {
   overviewTotal: ["Total", "合计"],
   overviewShowPayments: ["{0} payments in Activity", "在“记录”中查看 {0} 付款"],
   overviewOutflowHelp: [
-    "Payments in this node’s log, by day in {0}. Fees and failed payments are not counted.",
-    "依据本节点的日志，按 {0} 时区的日期统计，不含手续费和失败的付款。",
+    "By the day of the signature in {0}. Funding counts as outflow only when it is paid on. Fees, failed and replaced payments, and undecoded content are not counted.",
+    "按签名日期（{0} 时区）统计。注资再次付出后才计为转出。不含手续费、失败或被替换的付款，以及无法解析的内容。",
   ],
+  overviewIncomplete: ["May lack payments", "可能缺少部分付款"],
+  overviewFunded: ["Also funded: {0}", "另有注资：{0}"],
+  overviewTotalValue: ["In all: {0}", "合计：{0}"],
   overviewNoPayments: ["No payments were signed in {0}", "{0} 没有已签名的付款"],
   overviewNoPaymentsHelp: [
     "A payment appears here when a key that you may see signs it.",

@@ -139,8 +139,32 @@ async function approveBatchAfterReview(world) {
   for (const id of ids) await cluster.tally(`reject ${id} --key client/people/bob.key --yes --reason=test`);
 }
 
+/** This cluster has no risk provider, so the test adds its verdict to the node's answer. */
+async function flaggedRequestMustBeOpened(world) {
+  const id = await world.cluster.pay(1040, "flagged");
+  const dana = await world.user("dana");
+  await dana.page.route("**/api/waiting", async (route) => {
+    const headers = { ...(await route.request().allHeaders()), "sec-fetch-site": "same-origin" };
+    const json = await (await route.fetch({ headers })).json();
+    const risk = { provider: "screen", verdict: "<b>x</b>", score: null, built_in: false, flagged: true };
+    json.requests.find((request) => request.id === id)?.reasons.risks.push(risk);
+    await route.fulfill({ json });
+  });
+  await world.open("dana", "waiting");
+  const row = dana.page.locator(`tr:has([href$='${id}'])`);
+  assert.match(await row.innerText(), /Flagged/);
+  assert.equal(await row.getByRole("checkbox").count(), 0);
+  await dana.page.unrouteAll({ behavior: "ignoreErrors" });
+
+  await world.open("dana", `request/acme/${id}`);
+  assert.match(await dana.page.locator(".pending").innerText(), /^Rule \S+ requires approval by 2 of treasury/);
+  assert.match(await dana.page.locator(".pending").innerText(), /2 payments, 2.620 USDC in all/);
+  await world.cluster.tally(`reject ${id} --key client/people/bob.key --yes --reason=test`);
+}
+
 export default async function (world) {
   await rejectLookalikeOnAPhone(world);
   await approveLargeFileOnAPhone(world);
   await approveBatchAfterReview(world);
+  await flaggedRequestMustBeOpened(world);
 }

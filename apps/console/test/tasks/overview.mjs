@@ -53,21 +53,31 @@ async function figures(world) {
 /** A cluster that has just started has one day of payments, so the browser gets a longer history from this test. */
 function history(route) {
   const days = route.request().postDataJSON().boundaries.slice(0, -1);
-  const bucket = (back, confirmed, unconfirmed) => ({ start: days.at(-1 - back), confirmed, unconfirmed, count: 2 });
+  const bucket = (back, confirmed, unconfirmed) => ({
+    start: days.at(-1 - back),
+    confirmed,
+    unconfirmed,
+    count: 2,
+    funding: "0",
+  });
   const older = days.length > 20 ? [bucket(20, "7", "0")] : [];
   const series = [
     { chain: "eip155:1", asset: "ETH", buckets: [...older, bucket(1, "0.1", "0.2"), bucket(0, "0", "9")] },
     { chain: "eip155:8453", asset: "ETH", buckets: [bucket(0, "0.000000000000000001", "0")] },
     { chain: "", asset: "EUR", buckets: [bucket(3, "0", "12.5")] },
   ];
-  return route.fulfill({ json: { has_view: true, behind: 0, outflow: { series, incomplete_before: null } } });
+  const downtimes = [{ since: days.at(-21) ?? 0, until: days.at(-20) ?? 1 }];
+  const coverage = { node: "node-1", witness: false, downtimes, missing_until: null, retained_from: null };
+  return route.fulfill({ json: { has_view: true, behind: 0, outflow: { series, incomplete_before: null }, coverage } });
 }
 
 async function chart(world, user) {
   await user.page.route("**/api/outflow", history);
   await world.open("victor", "overview");
   assert.match(await textOf(stat(user, "Outflow this week")), / 9\.300000000000000001 ETH .* plus EUR$/);
+  assert.doesNotMatch(await textOf(card(user, "Outflow")), /was stopped/);
   await user.press("30 days");
+  await shows(card(user, "Outflow"), /node-1 was stopped.*tally report/);
   await pressed(user, /^16\.300000000000000001 ETH/).waitFor();
   const readout = user.page.locator(".readout");
   await user.page.getByRole("application", { name: /daily outflow of ETH/ }).focus();

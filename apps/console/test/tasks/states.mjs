@@ -29,6 +29,9 @@ async function loadsFailsAndRecovers(user, screen) {
 }
 
 export default async function (world) {
+  // Another application's cookie, which is not ASCII, must not hide the session.
+  const { page } = await world.user("dana");
+  await page.context().addCookies([{ name: "user", value: "José", url: world.cluster.consoleUrls[0] }]);
   const dana = await world.open("dana", "enrol");
   const menu = await dana.page.locator("#head nav a").evaluateAll((all) => all.map((link) => link.hash.slice(1)));
   for (const screen of [...menu, "keys/hot", `request/acme/${world.ids.paid}`])

@@ -87,7 +87,16 @@ export const signing: Rules = {
   quote: [["> {text}", "{0}", "{0}"]],
   note: [["note of the client: {text}", "{0}", "{0}"]],
 
+  refundCondition: [[", if the submitter pays the full gasPrice,", "（若提交者按完整的燃料价格付费）"]],
+  refundReceiver: [
+    ["whoever submits it", "提交该交易的任何人"],
+    ["{address}{called?}", "{0}{1}"],
+  ],
   danger: [
+    [
+      "ALSO PAYS A GAS REFUND of at least {amount}{refundCondition?} to {refundReceiver}",
+      "还会向 {2} 支付至少 {0} 的燃料费退款{1}",
+    ],
     ["EDITION 4 REFUSES THIS CONTENT: {text}", "第 4 版策略格式会拒绝此内容：{0}"],
     [
       "DELEGATECALL: the code of {address}{called?} runs as the Safe itself. It may take all that the Safe has, and change its owners{safeEffect?}",
@@ -154,6 +163,7 @@ export const signing: Rules = {
     [
       "the client asks for approval, so limits with unless_approval_asked do not apply",
       "客户端主动申请审批，因此只统计未申请审批请求的限额不适用",
+      "the client asks for approval, so the request does not count against the limits for payments without approval",
     ],
   ],
   attestation: [

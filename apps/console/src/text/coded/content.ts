@@ -90,8 +90,10 @@ export const content: Translations = {
 
   "BadSolana.Content": "内容不是有效的 protobuf SolanaTransaction：{value:english}",
   "BadSolana.Unreadable":
-    "内容不是含签名不超过 {TRANSACTION_MAX_BYTES} 字节的传统或版本 0 交易或消息；可能被截断，或末尾有多余字节",
-  "BadSolana.VersionOne": "不签署版本 1 的消息（SIMD-0385）；请构建传统或版本 0 的消息",
+    "内容不是含签名不超过 {TRANSACTION_MAX_BYTES} 字节（版本 1 为 {MAX_BYTES} 字节）的交易或消息；可能被截断，或末尾有多余字节",
+  "BadSolana.VersionOne": "版本 1 的消息（SIMD-0385）需要第 5 版策略格式；请构建传统或版本 0 的消息",
+  "BadSolana.InvalidVersionOne":
+    "版本 1 的消息含有未知或无效的设置、无效的账户索引，或超过 {SIGNERS_MAX} 个签名者、{ACCOUNTS_MAX} 个账户或 {INSTRUCTIONS_MAX} 条指令",
   "BadSolana.DuplicateAccount": "消息重复列出了账户 {account:code}",
   "BadSolana.InvalidSignature": "{signer:code} 的签名未通过验证；它可能针对修改前的交易",
   "BadSolana.Address": "{given:code} 不是有效的 Solana 地址：必须是 Base58 编码的 32 字节，区分大小写",
