@@ -54,6 +54,7 @@ pub use limits::{Cap, Limit, exact_units, numbers as limit_numbers};
 pub(crate) use limits::{GroupBy, Scope};
 pub use lists::{ACCOUNT_FORM, ListEntry, line_entry};
 pub(crate) use lists::{Lists, PayeeNames, iban};
+pub use naming::Payer;
 pub(crate) use networks::{KeyNetwork, Networks};
 pub use parse::{NAME_FORM, Source, text as file_text, toml as read_toml, valid_name};
 pub(crate) use parse::{confusable_character, confusable_in_line, is_invisible};

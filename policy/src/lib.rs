@@ -63,7 +63,7 @@ pub use bundle::{
     Quorum, SignedBundle, Summary, TIME_LOCK_DEFAULT_MS, TIME_LOCK_MIN_MS, Trust, VALIDITY_MAX_MS, Validity,
     check_bundle_size, format_duration, read_roster, signed_bundle_max_bytes,
 };
-pub use bundle::{Ceremony, CeremonyState, ClosedCeremony, DeclaredPaths, EARLIER_MAX, Prices};
+pub use bundle::{Ceremony, CeremonyState, ClosedCeremony, DeclaredPaths, EARLIER_MAX, Payer, Prices};
 pub use bundle::{Console, EnrolledPasskey, Recipient, Screen, UserAccess, View};
 pub use charges::outflows::{Outgoing, Worth, outflows, worth};
 pub use charges::{OverLimit, avoided_charges, buckets, charges, payments_in_bucket, single_use_id};

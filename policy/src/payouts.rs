@@ -1,14 +1,14 @@
 //! Lists a request's payments in one format for all chains and for banks. Ledgers and notifications use this; rules do
 //! not.
 
-use crate::bundle::{BatchReading, Bundle};
+use crate::bundle::{BatchReading, Bundle, Payer};
 use crate::summary::sanitize;
 use crate::transfers::{Flow, Transfer, Transfers};
 use tally_domain::facts::{
     Allowance, AllowanceCap, Amount, AssetRef, Authorization, Facts, PaymentFacts, SpendTerms, TransactionFacts,
     TypedDataFacts,
 };
-use tally_domain::{DerivationPath, Digest, KeyName};
+use tally_domain::{DerivationPath, Digest};
 
 /// One payment.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -50,22 +50,29 @@ pub struct SideEffects {
 
 /// Returns all outgoing payments of a request, excluding change, consolidations, fees and allowances. Funding a deposit
 /// address is a payment, because its customer may be credited with it.
-pub fn payouts(bundle: &Bundle, key: &KeyName, facts: &Facts) -> Vec<Payout> {
+pub fn payouts<'a>(bundle: &Bundle, payer: impl Into<Payer<'a>>, facts: &Facts) -> Vec<Payout> {
+    let payer = payer.into();
     if let Facts::Payment(file) = facts {
-        return bank_payouts(bundle, key, file);
+        return bank_payouts(bundle, payer, file);
     }
-    let list = transfers(bundle, key, facts).map(|transfers| transfers.list).unwrap_or_default();
+    let list = transfers(bundle, payer, facts).map(|transfers| transfers.list).unwrap_or_default();
     let outgoing = list.iter().filter(|one| matches!(one.flow, Flow::Payout | Flow::Funding));
     let payout = |one: &Transfer<'_>| Payout {
         is_funding: one.flow == Flow::Funding,
-        ..on_chain(bundle, key, facts, one.asset, one.amount, one.to)
+        ..on_chain(bundle, payer, facts, one.asset, one.amount, one.to)
     };
     outgoing.map(payout).collect()
 }
 
 /// Returns what [`payouts`] leaves out. `path` is the derivation path of the signing account.
-pub fn side_effects(bundle: &Bundle, key: &KeyName, path: &DerivationPath, facts: &Facts) -> SideEffects {
-    let transfers = transfers(bundle, key, facts);
+pub fn side_effects<'a>(
+    bundle: &Bundle,
+    payer: impl Into<Payer<'a>>,
+    path: &DerivationPath,
+    facts: &Facts,
+) -> SideEffects {
+    let payer = payer.into();
+    let transfers = transfers(bundle, payer, facts);
     let list = transfers.as_ref().map(|transfers| transfers.list.as_slice()).unwrap_or_default();
     let has_only_change = list.iter().all(|one| one.flow == Flow::Change);
     let internal = list.iter().filter(|one| has_only_change || one.flow == Flow::Consolidation);
@@ -80,25 +87,25 @@ pub fn side_effects(bundle: &Bundle, key: &KeyName, path: &DerivationPath, facts
         (None, _) => Vec::new(),
     };
     SideEffects {
-        consolidations: internal.map(|one| on_chain(bundle, key, facts, one.asset, one.amount, one.to)).collect(),
-        allowances: allowances.into_iter().map(|one| granted(bundle, key, facts, one)).collect(),
-        uncounted: if calls(bundle, facts).is_some() { Vec::new() } else { uncounted(bundle, key, facts) },
-        fee: (fee != Amount::default()).then(|| on_chain(bundle, key, facts, &AssetRef::Native, fee, "")),
+        consolidations: internal.map(|one| on_chain(bundle, payer, facts, one.asset, one.amount, one.to)).collect(),
+        allowances: allowances.into_iter().map(|one| granted(bundle, payer, facts, one)).collect(),
+        uncounted: if calls(bundle, facts).is_some() { Vec::new() } else { uncounted(bundle, payer, facts) },
+        fee: (fee != Amount::default()).then(|| on_chain(bundle, payer, facts, &AssetRef::Native, fee, "")),
         exclusion: exclusion(bundle, path, facts),
     }
 }
 
-fn granted(bundle: &Bundle, key: &KeyName, facts: &Facts, allowance: &Allowance) -> Payout {
+fn granted(bundle: &Bundle, payer: Payer<'_>, facts: &Facts, allowance: &Allowance) -> Payout {
     let cap = if let AllowanceCap::UpTo(cap) = allowance.cap { cap } else { Amount::MAX };
-    on_chain(bundle, key, facts, &allowance.asset, cap, &allowance.spender)
+    on_chain(bundle, payer, facts, &allowance.asset, cap, &allowance.spender)
 }
 
-fn uncounted(bundle: &Bundle, key: &KeyName, facts: &Facts) -> Vec<Payout> {
-    let paid = |asset: &AssetRef, amount: Amount, to: &str| on_chain(bundle, key, facts, asset, amount, to);
+fn uncounted(bundle: &Bundle, payer: Payer<'_>, facts: &Facts) -> Vec<Payout> {
+    let paid = |asset: &AssetRef, amount: Amount, to: &str| on_chain(bundle, payer, facts, asset, amount, to);
     let of_call = |call: &Facts| match call {
         Facts::Transaction(tx) => {
             let payments = tx.movements.iter().map(|one| paid(&one.asset, one.amount, &one.to));
-            payments.chain(tx.allowances.iter().map(|one| granted(bundle, key, facts, one))).collect()
+            payments.chain(tx.allowances.iter().map(|one| granted(bundle, payer, facts, one))).collect()
         }
         Facts::Opaque(opaque) if opaque.evm.is_some() && !opaque.to.is_empty() => {
             let value = opaque.value.filter(|value| *value != Amount::default());
@@ -150,8 +157,8 @@ fn calls<'a>(bundle: &'a Bundle, facts: &'a Facts) -> Option<&'a [TransactionFac
     }
 }
 
-fn transfers<'a>(bundle: &'a Bundle, key: &KeyName, facts: &'a Facts) -> Option<Transfers<'a>> {
-    let key = key.as_str();
+fn transfers<'a>(bundle: &'a Bundle, payer: Payer<'_>, facts: &'a Facts) -> Option<Transfers<'a>> {
+    let key = payer.key.as_str();
     match (calls(bundle, facts), facts) {
         (Some(calls), _) => Some(Transfers::of_calls(bundle, key, calls)),
         (None, Facts::Spend(spend)) => Some(Transfers::of_spend(bundle, key, spend)),
@@ -163,7 +170,7 @@ fn transfers<'a>(bundle: &'a Bundle, key: &KeyName, facts: &'a Facts) -> Option<
     }
 }
 
-fn on_chain(bundle: &Bundle, key: &KeyName, facts: &Facts, asset: &AssetRef, amount: Amount, to: &str) -> Payout {
+fn on_chain(bundle: &Bundle, payer: Payer<'_>, facts: &Facts, asset: &AssetRef, amount: Amount, to: &str) -> Payout {
     let resolved = bundle.assets.resolve(facts.chain(), asset, amount);
     Payout {
         asset: resolved.as_ref().map(|resolved| resolved.asset.symbol.clone()),
@@ -172,12 +179,12 @@ fn on_chain(bundle: &Bundle, key: &KeyName, facts: &Facts, asset: &AssetRef, amo
         item: resolved.as_ref().map(|resolved| resolved.item.clone()).filter(|item| !item.is_empty()),
         units: resolved.map_or(amount, |resolved| resolved.amount),
         to: to.into(),
-        payee: bundle.payee_name(key, to).map(sanitize),
+        payee: bundle.payee_name(payer, to).map(sanitize),
         is_funding: false,
     }
 }
 
-fn bank_payouts(bundle: &Bundle, key: &KeyName, file: &PaymentFacts) -> Vec<Payout> {
+fn bank_payouts(bundle: &Bundle, payer: Payer<'_>, file: &PaymentFacts) -> Vec<Payout> {
     let transfers = file.blocks.iter().flat_map(|block| &block.transfers);
     let each = transfers.map(|one| Payout {
         asset: Some(file.currency.code().into()),
@@ -186,7 +193,7 @@ fn bank_payouts(bundle: &Bundle, key: &KeyName, file: &PaymentFacts) -> Vec<Payo
         item: None,
         units: one.amount,
         to: one.creditor.to_string(),
-        payee: bundle.payee_name(key, one.creditor.as_str()).map(sanitize),
+        payee: bundle.payee_name(payer, one.creditor.as_str()).map(sanitize),
         is_funding: false,
     });
     each.collect()

@@ -20,7 +20,7 @@ mod wording;
 pub use client_text::{ClientText, MESSAGE_DISPLAY_MAX_BYTES};
 
 use crate::attestations::VerifiedAttestations;
-use crate::bundle::{BatchReading, Bundle};
+use crate::bundle::{BatchReading, Bundle, Payer};
 use crate::request::{DecisionRequest, PolicyAction};
 use crate::transfers::{Flow, Transfer, Transfers};
 use std::collections::BTreeSet;
@@ -29,7 +29,7 @@ use tally_domain::digest::TaggedHash;
 use tally_domain::facts::{
     AddressProof, Amount, AssetRef, CANCEL_NONCE, Expiry, Facts, OnBehalf, OpaqueFacts, ReservesFacts, TransactionFacts,
 };
-use tally_domain::{Digest, EditionRule, ExactNetwork, KeyName, UnixMillis};
+use tally_domain::{Digest, EditionRule, ExactNetwork, UnixMillis};
 use wording::wording;
 
 /// The summary that an approver sees, and the digest that the approval signs.
@@ -108,10 +108,14 @@ pub fn unsigned_facts(
     if let PolicyAction::Sign(facts @ Facts::TypedData(typed)) = request.action
         && bundle.edition().lacks(EditionRule::GasPaymentsInText)
     {
-        let payments = [gas::refund(bundle, request.key, typed), gas::operation_fee(bundle, facts)];
+        let payments = [gas::refund(bundle, payer(bundle, request), typed), gas::operation_fee(bundle, facts)];
         lines.extend(payments.into_iter().flatten().map(|line| format!("  {line}")));
     }
     lines.join("\n")
+}
+
+fn payer<'a>(bundle: &'a Bundle, request: &DecisionRequest<'a>) -> Payer<'a> {
+    Payer { key: request.key, tenant: bundle.roster().client(request.client).map(|client| &client.tenant) }
 }
 
 fn lines_of_edition_four(
@@ -157,7 +161,7 @@ fn request_text(bundle: &Bundle, layout: Layout, request: &DecisionRequest<'_>) 
         PolicyAction::Sign(facts) => {
             format!(
                 "client {client} asks to sign with key {key}\n{}",
-                summary_in(bundle, layout, key, facts).replace("; ", "\n  ")
+                summary_in(bundle, layout, payer(bundle, request), facts).replace("; ", "\n  ")
             )
         }
         PolicyAction::CreateKey(spec) => {
@@ -234,22 +238,22 @@ pub fn summary_digest(text: &str) -> Digest {
 
 /// Describes the facts on one line. Amounts are never rounded. They are in whole units (ETH rather than wei) if the
 /// bundle lists the asset.
-pub fn summary(bundle: &Bundle, key: &KeyName, facts: &Facts) -> String {
-    summary_in(bundle, Layout::of(bundle), key, facts)
+pub fn summary<'a>(bundle: &Bundle, payer: impl Into<Payer<'a>>, facts: &Facts) -> String {
+    summary_in(bundle, Layout::of(bundle), payer.into(), facts)
 }
 
-fn summary_in(bundle: &Bundle, layout: Layout, key: &KeyName, facts: &Facts) -> String {
+fn summary_in(bundle: &Bundle, layout: Layout, payer: Payer<'_>, facts: &Facts) -> String {
     let mut text = match (bundle.contracts.batches.read(facts), facts) {
-        (Some(BatchReading::Decoded { batch, calls }), _) => batch::batch(bundle, key, facts, batch, calls),
+        (Some(BatchReading::Decoded { batch, calls }), _) => batch::batch(bundle, payer, facts, batch, calls),
         // Approvers still see the calls and the values of typed data.
         (Some(BatchReading::Opaque(o)), Facts::TypedData(typed)) => {
-            format!("{}; {}", opaque(bundle, &o, &o.description), allowance::typed_data(bundle, layout, key, typed))
+            format!("{}; {}", opaque(bundle, &o, &o.description), allowance::typed_data(bundle, layout, payer, typed))
         }
         (Some(BatchReading::Opaque(o)), _) => opaque(bundle, &o, &o.description),
-        (None, _) => content(bundle, layout, key, facts),
+        (None, _) => content(bundle, layout, payer, facts),
     };
     if layout == Layout::Complete {
-        details::of_facts(bundle, key, facts).iter().for_each(|part| text.extend(["; ", part]));
+        details::of_facts(bundle, payer.key, facts).iter().for_each(|part| text.extend(["; ", part]));
     }
     if bundle.edition().has(EditionRule::GasPaymentsInText) {
         gas::operation_fee(bundle, facts).iter().for_each(|part| text.extend(["; ", part]));
@@ -257,14 +261,14 @@ fn summary_in(bundle: &Bundle, layout: Layout, key: &KeyName, facts: &Facts) -> 
     text
 }
 
-fn content(bundle: &Bundle, layout: Layout, key: &KeyName, facts: &Facts) -> String {
+fn content(bundle: &Bundle, layout: Layout, payer: Payer<'_>, facts: &Facts) -> String {
     match facts {
-        Facts::Transaction(tx) => transaction(bundle, key, tx),
+        Facts::Transaction(tx) => transaction(bundle, payer, tx),
         Facts::Message(m) => {
             let text = if m.text { "text " } else { "" };
             format!("{text}message of {} bytes{}", m.bytes, on_behalf(m.on_behalf.as_deref()))
         }
-        Facts::Spend(facts) => spend::spend(bundle, layout, key, facts),
+        Facts::Spend(facts) => spend::spend(bundle, layout, payer, facts),
         Facts::AddressProof(AddressProof { network, address, message, is_bip137 }) => {
             let text = if message.text { "text " } else { "" };
             let form = if *is_bip137 { "; BIP-137, which is valid on every Bitcoin network" } else { "" };
@@ -280,8 +284,8 @@ fn content(bundle: &Bundle, layout: Layout, key: &KeyName, facts: &Facts) -> Str
         Facts::Jwt(facts) => jwt::jwt(layout, facts),
         Facts::Raw(raw) => format!("raw digest of {} bytes, of {}", raw.bytes, wording(bundle).unknown_content),
         Facts::RawList(list) => format!("{} raw digests, each of {}", list.len(), wording(bundle).unknown_content),
-        Facts::Payment(file) => payment::payment_file(bundle, layout, key, file),
-        Facts::TypedData(typed) => allowance::typed_data(bundle, layout, key, typed),
+        Facts::Payment(file) => payment::payment_file(bundle, layout, payer, file),
+        Facts::TypedData(typed) => allowance::typed_data(bundle, layout, payer, typed),
         Facts::Opaque(o) => match bundle.contracts.decode_call(o) {
             Some(Ok(call)) => call::call(bundle, layout, &call),
             Some(Err(why)) => opaque(bundle, o, &why),
@@ -313,7 +317,7 @@ fn has_instruction_lines(bundle: &Bundle, facts: &OpaqueFacts) -> bool {
     bundle.edition().has(EditionRule::OpaqueInstructions) && !facts.instructions.is_empty()
 }
 
-fn transaction(bundle: &Bundle, key: &KeyName, tx: &TransactionFacts) -> String {
+fn transaction(bundle: &Bundle, payer: Payer<'_>, tx: &TransactionFacts) -> String {
     if tx.method == CANCEL_NONCE {
         let chain = sanitize(&tx.chain);
         let nonce = tx.nonce;
@@ -323,20 +327,20 @@ fn transaction(bundle: &Bundle, key: &KeyName, tx: &TransactionFacts) -> String 
     }
     let method = sanitize(&tx.method);
     let chain = sanitize(&tx.chain);
-    let effects = effects(bundle, key, tx);
+    let effects = effects(bundle, payer, tx);
     let fee = amount_text(bundle, &tx.chain, &AssetRef::Native, tx.fee_max);
     format!("{method} on {chain}{effects}; fee at most {fee}{}", attribution_suffix(&tx.attribution))
 }
 
 /// Everything that a transaction moves, and that it allows others to move.
-fn effects(bundle: &Bundle, key: &KeyName, tx: &TransactionFacts) -> String {
+fn effects(bundle: &Bundle, payer: Payer<'_>, tx: &TransactionFacts) -> String {
     let mut text = String::new();
-    for movement in &Transfers::of_calls(bundle, key.as_str(), std::slice::from_ref(tx)).list {
+    for movement in &Transfers::of_calls(bundle, payer.key.as_str(), std::slice::from_ref(tx)).list {
         // Writing to a string does not fail.
-        let _ = write!(text, "; {}", movement_text(bundle, key, &tx.chain, movement));
+        let _ = write!(text, "; {}", movement_text(bundle, payer, &tx.chain, movement));
     }
     for allowance in &tx.allowances {
-        let _ = write!(text, "; {}", allowance::allowance(bundle, key, &tx.chain, allowance));
+        let _ = write!(text, "; {}", allowance::allowance(bundle, payer, &tx.chain, allowance));
     }
     text
 }
@@ -346,11 +350,11 @@ fn attribution_suffix(to: &str) -> String {
     if to.is_empty() { String::new() } else { format!("; attributed to {} (ERC-8021)", sanitize(to)) }
 }
 
-fn movement_text(bundle: &Bundle, key: &KeyName, chain: &str, movement: &Transfer<'_>) -> String {
+fn movement_text(bundle: &Bundle, payer: Payer<'_>, chain: &str, movement: &Transfer<'_>) -> String {
     let from = if movement.from.is_empty() { String::new() } else { format!(" from {}", sanitize(movement.from)) };
     let amount = amount_text(bundle, chain, movement.asset, movement.amount);
     let to = sanitize(movement.to);
-    format!("{amount}{from} to {to}{}{}", payee_suffix(bundle, key, movement.to), own_address_suffix(movement))
+    format!("{amount}{from} to {to}{}{}", payee_suffix(bundle, payer, movement.to), own_address_suffix(movement))
 }
 
 /// Says that the payee is the key's own address, and what it is for. Only edition 3 knows that of a payment.
@@ -391,9 +395,9 @@ fn contract(asset: &AssetRef) -> String {
 }
 
 /// The name that the lists give a payee. Bundles of the first edition have no names.
-fn payee_suffix(bundle: &Bundle, key: &KeyName, payee: &str) -> String {
+fn payee_suffix(bundle: &Bundle, payer: Payer<'_>, payee: &str) -> String {
     bundle
-        .payee_name(key, payee)
+        .payee_name(payer, payee)
         .map_or_else(String::new, |name| format!(", which the policy calls {}", sanitize(name)))
 }
 

@@ -133,7 +133,7 @@ impl Operation for HsmSignRequest {
     }
 
     fn summary(&self, intent: &Intent, bundle: &Bundle) -> String {
-        tally_policy::summary(bundle, &intent.key, &self.facts)
+        tally_policy::summary(bundle, intent, &self.facts)
     }
 
     fn digest(&self, _: &VerifiedIntent) -> Digest {

@@ -104,7 +104,7 @@ pub(super) fn load(files: &Files, signed: Option<Header>, purpose: LoadFor) -> R
     let accounts = AccountIndex::build(edition, files, &rules, &lists, &limits, purpose)?;
     let wallets = Wallets::load(files, &keys, &warnings)?;
     let ceremonies = ceremonies::load(files, &keys, &warnings)?;
-    let (payee_names, naming_lists) = lists::load_names(files, &warnings, rules.list(), &limits)?;
+    let (payee_names, naming_lists) = lists::load_names(files, &warnings, &roster, rules.list(), &limits)?;
     Ok(Bundle {
         header,
         edition,

@@ -17,6 +17,7 @@ use crate::error::{BundleError, Problem};
 use lines::{Field, after_headings, fields, single_field};
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::account::Agent;
+use tally_domain::roster::Roster;
 use tally_domain::{Account, EditionRule};
 
 /// Lists by name.
@@ -69,6 +70,7 @@ pub(crate) fn load_all(files: &BTreeMap<String, Vec<u8>>, warnings: &Warnings) -
 pub(crate) fn load_names(
     files: &BTreeMap<String, Vec<u8>>,
     warnings: &Warnings,
+    roster: &Roster,
     rules: &[Rule],
     limits: &[Limit],
 ) -> Result<(PayeeNames, Vec<NamingList>), BundleError> {
@@ -86,7 +88,7 @@ pub(crate) fn load_names(
         let Some(list) = name_from_path(path).filter(|list| gives_names(list)) else { continue };
         let named = ListFile { path, text: parse::text(files, path)?, warnings }.load(Some(&mut names))?;
         if edition.has(EditionRule::NamesFromKeysLists) && !named.is_empty() {
-            naming_lists.push(NamingList::new(&list, named, rules, limits));
+            naming_lists.push(NamingList::new(&list, named, roster, rules, limits));
         }
     }
     Ok((names, naming_lists))

@@ -3,25 +3,25 @@
 
 use super::wording::{Wording, wording};
 use super::{Layout, amount_text, contract, gas, movement_text, on_behalf, payee_suffix, safe, sanitize};
-use crate::bundle::Bundle;
+use crate::bundle::{Bundle, Payer};
 use crate::transfers::Transfers;
 use std::fmt::Write as _;
 use tally_domain::facts::{Allowance, AllowanceCap, AssetRef, Authorization, TypedDataFacts};
-use tally_domain::{EditionRule, KeyName, UnixMillis};
+use tally_domain::{EditionRule, UnixMillis};
 
-pub(super) fn typed_data(bundle: &Bundle, layout: Layout, key: &KeyName, typed: &TypedDataFacts) -> String {
+pub(super) fn typed_data(bundle: &Bundle, layout: Layout, payer: Payer<'_>, typed: &TypedDataFacts) -> String {
     let mut text = heading(layout, typed);
     for allowance in &typed.allowances {
         // Writing to a string does not fail.
-        let _ = write!(text, "; {}", self::allowance(bundle, key, &typed.chain, allowance));
+        let _ = write!(text, "; {}", self::allowance(bundle, payer, &typed.chain, allowance));
     }
     if let Some(transaction) = typed.safe.as_deref() {
-        text.push_str(&safe::transaction(bundle, layout, key, &typed.contract, transaction));
+        text.push_str(&safe::transaction(bundle, layout, payer, &typed.contract, transaction));
     }
     match typed.authorization.as_deref() {
         Some(Authorization::Transfer { movement, after, before, .. }) => {
-            for movement in &Transfers::of_authorization(bundle, key.as_str(), &typed.chain, movement).list {
-                let _ = write!(text, "; {}", movement_text(bundle, key, &typed.chain, movement));
+            for movement in &Transfers::of_authorization(bundle, payer.key.as_str(), &typed.chain, movement).list {
+                let _ = write!(text, "; {}", movement_text(bundle, payer, &typed.chain, movement));
             }
             text.push_str(&submission_window(wording(bundle), *after, *before));
         }
@@ -32,7 +32,7 @@ pub(super) fn typed_data(bundle: &Bundle, layout: Layout, key: &KeyName, typed: 
         None => {}
     }
     if bundle.edition().has(EditionRule::GasPaymentsInText) {
-        gas::refund(bundle, key, typed).iter().for_each(|line| text.extend(["; ", line]));
+        gas::refund(bundle, payer, typed).iter().for_each(|line| text.extend(["; ", line]));
     }
     text.push_str(&on_behalf(typed.on_behalf.as_deref()));
     for (path, value) in &typed.fields {
@@ -73,7 +73,7 @@ fn submission_window(words: &Wording, after: Option<u64>, before: Option<u64>) -
     format!(", if {}{after}{before}", words.submitted)
 }
 
-pub(super) fn allowance(bundle: &Bundle, key: &KeyName, chain: &str, allowance: &Allowance) -> String {
+pub(super) fn allowance(bundle: &Bundle, payer: Payer<'_>, chain: &str, allowance: &Allowance) -> String {
     let words = wording(bundle);
     let revoked = bundle.revokes_nft_allowance(chain, allowance);
     let what = match (allowance.cap, &allowance.asset) {
@@ -90,7 +90,7 @@ pub(super) fn allowance(bundle: &Bundle, key: &KeyName, chain: &str, allowance: 
     if revoked {
         return format!("nobody may move {what} any more");
     }
-    let spender = format!("{}{}", sanitize(&allowance.spender), payee_suffix(bundle, key, &allowance.spender));
+    let spender = format!("{}{}", sanitize(&allowance.spender), payee_suffix(bundle, payer, &allowance.spender));
     let mut text = format!("{spender} may move {what}");
     // Writing to a string does not fail.
     if !allowance.owner.is_empty() {

@@ -2,20 +2,19 @@
 //! summary.
 
 use super::{allowance, amount_text, attribution_suffix, movement_text, sanitize};
-use crate::bundle::Bundle;
+use crate::bundle::{Bundle, Payer};
 use crate::transfers::Transfers;
 use std::collections::BTreeMap;
-use tally_domain::KeyName;
 use tally_domain::facts::{Amount, AssetRef, Batch, BatchContract, Facts, TransactionFacts};
 
 pub(super) fn batch(
     bundle: &Bundle,
-    key: &KeyName,
+    payer: Payer<'_>,
     facts: &Facts,
     batch: &Batch,
     calls: &[TransactionFacts],
 ) -> String {
-    let transfers = Transfers::of_calls(bundle, key.as_str(), calls);
+    let transfers = Transfers::of_calls(bundle, payer.key.as_str(), calls);
     let chain = transfers.chain;
     let count = transfers.list.len();
     let allowances: Vec<_> = calls.iter().flat_map(|call| &call.allowances).collect();
@@ -36,8 +35,8 @@ pub(super) fn batch(
             nonce.map(|(_, nonce)| format!("{} with nonce {}", sanitize(&typed.primary_type), sanitize(nonce))),
         );
     }
-    parts.extend(transfers.list.iter().map(|one| movement_text(bundle, key, chain, one)));
-    parts.extend(allowances.into_iter().map(|one| allowance::allowance(bundle, key, chain, one)));
+    parts.extend(transfers.list.iter().map(|one| movement_text(bundle, payer, chain, one)));
+    parts.extend(allowances.into_iter().map(|one| allowance::allowance(bundle, payer, chain, one)));
     parts.join("; ")
 }
 

@@ -2,17 +2,16 @@
 //! its wording can change only with a new bundle edition.
 
 use super::{amount_text, payee_suffix, sanitize};
-use crate::bundle::Bundle;
-use tally_domain::KeyName;
+use crate::bundle::{Bundle, Payer};
 use tally_domain::facts::{Amount, AssetRef, Facts, SafeRefund, TypedDataFacts};
 
 /// The refund of a Safe transaction.
-pub(super) fn refund(bundle: &Bundle, key: &KeyName, typed: &TypedDataFacts) -> Option<String> {
+pub(super) fn refund(bundle: &Bundle, payer: Payer<'_>, typed: &TypedDataFacts) -> Option<String> {
     let SafeRefund { asset, least, receiver } = typed.safe.as_deref()?.refund.as_ref()?;
     let amount = amount_text(bundle, &typed.chain, asset, *least);
     let condition = if *asset == AssetRef::Native { ", if the submitter pays the full gasPrice," } else { "" };
     let receiver = match receiver {
-        Some(address) => format!("{}{}", sanitize(address), payee_suffix(bundle, key, address)),
+        Some(address) => format!("{}{}", sanitize(address), payee_suffix(bundle, payer, address)),
         None => "whoever submits it".into(),
     };
     Some(format!("ALSO PAYS A GAS REFUND of at least {amount}{condition} to {receiver}"))

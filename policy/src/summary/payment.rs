@@ -1,11 +1,10 @@
 //! Describes a file of bank payments for approvers.
 
 use super::{Layout, payee_suffix, sanitize};
-use crate::bundle::Bundle;
-use tally_domain::KeyName;
+use crate::bundle::{Bundle, Payer};
 use tally_domain::facts::{CreditTransfer, PaymentBlock, PaymentFacts, PaymentTerms};
 
-pub(super) fn payment_file(bundle: &Bundle, layout: Layout, key: &KeyName, file: &PaymentFacts) -> String {
+pub(super) fn payment_file(bundle: &Bundle, layout: Layout, payer: Payer<'_>, file: &PaymentFacts) -> String {
     let id = layout.client_words(&file.message_id);
     let total = file.currency.format_amount(&file.total);
     let size = format!("{} transfers, {total} {} in all", file.count(), file.currency);
@@ -23,7 +22,7 @@ pub(super) fn payment_file(bundle: &Bundle, layout: Layout, key: &KeyName, file:
                 let line = |(label, value): (_, &str)| format!("{label} of {numbers}: {}", layout.client_words(value));
                 terms(block, &first.terms).into_iter().map(line).for_each(&mut append);
             }
-            run.iter().flat_map(|one| transfer(bundle, layout, key, file, block, one)).for_each(&mut append);
+            run.iter().flat_map(|one| transfer(bundle, layout, payer, file, block, one)).for_each(&mut append);
             described += run.len();
         }
     }
@@ -46,7 +45,7 @@ fn terms<'a>(block: &PaymentBlock, terms: &'a PaymentTerms) -> Vec<(&'static str
 fn transfer(
     bundle: &Bundle,
     layout: Layout,
-    key: &KeyName,
+    payer: Payer<'_>,
     file: &PaymentFacts,
     block: &PaymentBlock,
     transfer: &CreditTransfer,
@@ -55,7 +54,7 @@ fn transfer(
     let amount = file.currency.format_amount(&transfer.amount);
     let payment = format!("{amount} on {} from {} to {creditor}", sanitize(&block.execution_date), block.debtor);
     let name = layout.client_words(&transfer.creditor_name);
-    let listed_name = payee_suffix(bundle, key, creditor.as_str());
+    let listed_name = payee_suffix(bundle, payer, creditor.as_str());
     if layout == Layout::BeforeEditionFour {
         return vec![format!("{payment} ({name}){listed_name}")];
     }

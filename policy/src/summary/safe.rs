@@ -2,16 +2,15 @@
 //! signed.
 
 use super::{Layout, call, details, effects, payee_suffix, sanitize, summary_in};
-use crate::bundle::Bundle;
+use crate::bundle::{Bundle, Payer};
 use std::fmt::Write as _;
-use tally_domain::KeyName;
 use tally_domain::facts::{Facts, SafeCall, SafeTransaction};
 
 /// Each call of the transaction of the Safe at the address `safe_address`.
 pub(super) fn transaction(
     bundle: &Bundle,
     layout: Layout,
-    key: &KeyName,
+    payer: Payer<'_>,
     safe_address: &str,
     safe: &SafeTransaction,
 ) -> String {
@@ -22,12 +21,12 @@ pub(super) fn transaction(
         // Writing to a string does not fail.
         let _ = write!(text, "; a batch of {count}, by delegatecall to Safe's own MultiSend {batch_contract}");
     }
-    safe.calls.iter().for_each(|one| text.push_str(&one_call(bundle, layout, key, safe_address, one)));
+    safe.calls.iter().for_each(|one| text.push_str(&one_call(bundle, layout, payer, safe_address, one)));
     text
 }
 
-fn one_call(bundle: &Bundle, layout: Layout, key: &KeyName, safe_address: &str, call: &SafeCall) -> String {
-    let to = format!("{}{}", sanitize(&call.to), payee_suffix(bundle, key, &call.to));
+fn one_call(bundle: &Bundle, layout: Layout, payer: Payer<'_>, safe_address: &str, call: &SafeCall) -> String {
+    let to = format!("{}{}", sanitize(&call.to), payee_suffix(bundle, payer, &call.to));
     let head = match call.is_delegatecall {
         true => format!(
             "; DELEGATECALL: the code of {to} runs as the Safe itself. It may take all that the Safe has, and change \
@@ -36,7 +35,7 @@ fn one_call(bundle: &Bundle, layout: Layout, key: &KeyName, safe_address: &str, 
         false => format!("; the Safe calls {to}"),
     };
     match &call.effect {
-        Facts::Transaction(tx) => format!("{head}: {}{}", sanitize(&tx.method), effects(bundle, key, tx)),
+        Facts::Transaction(tx) => format!("{head}: {}{}", sanitize(&tx.method), effects(bundle, payer, tx)),
         Facts::Opaque(opaque) => {
             let why = match bundle.contracts.decode_call(opaque) {
                 Some(Ok(decoded)) => return format!("{head}{}", call::nested_call(bundle, layout, &decoded)),
@@ -54,6 +53,6 @@ fn one_call(bundle: &Bundle, layout: Layout, key: &KeyName, safe_address: &str, 
             }
             parts.join("; ")
         }
-        other => format!("{head}: {}", summary_in(bundle, layout, key, other)),
+        other => format!("{head}: {}", summary_in(bundle, layout, payer, other)),
     }
 }

@@ -4,18 +4,18 @@
 //! Approvers sign this text, so its wording can change only with a new bundle edition.
 
 use super::{Layout, amount_text, own_address_suffix, payee_suffix, sanitize, wording::wording};
-use crate::bundle::Bundle;
+use crate::bundle::{Bundle, Payer};
 use crate::transfers::{Flow, Transfer, Transfers, path_text};
+use tally_domain::EditionRule;
 use tally_domain::facts::{
     Amount, AssetRef, CANCEL_NONCE, CLOSE_ACCOUNT, Delegation, Payee, SpendFacts, SpendTerms, TRANSFER,
 };
-use tally_domain::{EditionRule, KeyName};
 
 /// Lock times below this are block heights, and the rest are Unix times.
 const LOCKTIME_THRESHOLD: u32 = 500_000_000;
 
-pub(super) fn spend(bundle: &Bundle, layout: Layout, key: &KeyName, spend: &SpendFacts) -> String {
-    let transfers = Transfers::of_spend(bundle, key.as_str(), spend);
+pub(super) fn spend(bundle: &Bundle, layout: Layout, payer: Payer<'_>, spend: &SpendFacts) -> String {
+    let transfers = Transfers::of_spend(bundle, payer.key.as_str(), spend);
     let words = wording(bundle);
     let headline = match (transfers.decided().count(), spend.method_without_payee()) {
         (0, CANCEL_NONCE) => format!("cancels {} its nonce, and pays nobody", words.other_transaction),
@@ -26,7 +26,7 @@ pub(super) fn spend(bundle: &Bundle, layout: Layout, key: &KeyName, spend: &Spen
     };
     let mut parts = vec![format!("{headline} on {}", spend.network)];
     parts.extend(terms(bundle, spend, &transfers));
-    parts.extend(transfers.decided().map(|(_, one)| payment(bundle, key, transfers.chain, one)));
+    parts.extend(transfers.decided().map(|(_, one)| payment(bundle, payer, transfers.chain, one)));
     let change = transfers.list.iter().filter(|one| one.flow == Flow::Change);
     parts.extend(
         change.map(|one| {
@@ -97,7 +97,7 @@ fn moved(bundle: &Bundle, chain: &str, one: &Transfer<'_>) -> String {
     }
 }
 
-fn payment(bundle: &Bundle, key: &KeyName, chain: &str, one: &Transfer<'_>) -> String {
+fn payment(bundle: &Bundle, payer: Payer<'_>, chain: &str, one: &Transfer<'_>) -> String {
     let Transfer { method, to, payee, .. } = one;
     let payee_kind = match payee {
         Payee::Wallet | Payee::Unscanned => "",
@@ -106,7 +106,7 @@ fn payment(bundle: &Bundle, key: &KeyName, chain: &str, one: &Transfer<'_>) -> S
     };
     let method_note = if *method == TRANSFER { String::new() } else { format!(" ({method})") };
     let amount = moved(bundle, chain, one);
-    let name = payee_suffix(bundle, key, to);
+    let name = payee_suffix(bundle, payer, to);
     let own = own_address_suffix(one);
     format!("{amount} to {payee_kind}{to}{name}{own}{method_note}")
 }

@@ -3,8 +3,8 @@
 use crate::common::bundle::{STRANGER, USDC, VENDOR, bundle};
 use crate::common::content::{Content, files, typed, typed_document};
 use serde_json::{Value, json};
-use tally_domain::{DerivationPath, Edition, KeyName};
-use tally_policy::side_effects;
+use tally_domain::{DerivationPath, Edition, KeyName, Tenant};
+use tally_policy::{Payer, side_effects};
 
 const SAFE_TX: &str = "SafeTx(address to,uint256 value,bytes data,uint8 operation,uint256 safeTxGas,uint256 baseGas,\
      uint256 gasPrice,address gasToken,address refundReceiver,uint256 nonce)";
@@ -47,7 +47,8 @@ fn a_safes_refund_is_signed_from_edition_five_and_shown_before() {
 #[test]
 fn the_parties_of_an_unlisted_safe_reach_the_warnings() {
     let facts = safe_payment(1, USDC, STRANGER).facts(Edition::Five).unwrap();
-    let effects = side_effects(&bundle(&files(5, "")), &"hot".parse().unwrap(), &DerivationPath::default(), &facts);
+    let effects =
+        side_effects(&bundle(&files(5, "")), &KeyName::parse("hot").unwrap(), &DerivationPath::default(), &facts);
     assert_eq!(effects.uncounted.iter().map(|one| one.to.as_str()).collect::<Vec<_>>(), [VENDOR, STRANGER]);
 }
 
@@ -58,7 +59,7 @@ fn the_fee_of_an_unlisted_user_operation_is_named() {
         "sender": UNLISTED, "nonce": 0, "initCode": "0x", "callData": "0x", "accountGasLimits": pair(400_000, 500_000),
         "preVerificationGas": 100_000, "gasFees": pair(1, 10_u128.pow(12)), "paymasterAndData": "0x",
     });
-    let content = typed(&typed_document(USER_OPERATION, UNLISTED, message));
+    let content = typed(&typed_document(USER_OPERATION, STRANGER, message));
     let fee = vec!["  fee at most 1 ETH".to_owned()];
     assert_eq!(lines_with("fee at most", &content, 5), [fee.clone(), vec![]]);
     assert_eq!(lines_with("fee at most", &content, 4), [vec![], fee]);
@@ -72,7 +73,7 @@ fn a_name_counts_only_for_the_keys_that_use_its_list() {
         files.insert("lists/plain.txt".into(), format!("{VENDOR}\n").into());
         files.insert("limits.toml".into(), limits.into());
         let bundle = bundle(&files);
-        let has_name = |key: &&str| bundle.payee_name(&KeyName::parse(key).unwrap(), VENDOR).is_some();
+        let has_name = |key: &&str| bundle.payee_name((&KeyName::parse(key).unwrap()).into(), VENDOR).is_some();
         ["hot", "cold", "other"].into_iter().filter(has_name).collect::<Vec<_>>()
     };
     let rule = |id: &str, resource: &str, condition: &str, list: &str| {
@@ -82,7 +83,7 @@ fn a_name_counts_only_for_the_keys_that_use_its_list() {
     let hot_without_names = rule("hot", r#"resource == Key::"hot""#, "", "plain");
     let by_scope = rule("cold", r#"resource == Key::"cold""#, "", "named") + &hot_without_names;
     let by_condition = rule("cold", "resource", r#"resource == Key::"cold" && "#, "named");
-    let limit = "[[limit]]\nid = \"l\"\nkey = \"hot\"\nlist = \"named\"\ncount = 5\nwindow = \"1h\"\n";
+    let limit = "[[limit]]\nid = \"l\"\nkey = \"hot\"\nlist = \"named\"\ncount = 5\nper = \"1h\"\n";
 
     assert_eq!(named_for(4, &by_scope, ""), ["hot", "cold", "other"]);
     assert_eq!(named_for(5, &by_scope, ""), ["cold"]);
@@ -90,4 +91,26 @@ fn a_name_counts_only_for_the_keys_that_use_its_list() {
     assert_eq!(named_for(5, &rule("any", "resource", "", "named"), ""), ["hot", "cold", "other"]);
     assert_eq!(named_for(5, &hot_without_names, limit), ["hot"]);
     assert_eq!(named_for(5, &hot_without_names, ""), [""; 0]);
+}
+
+#[test]
+fn a_rule_for_one_tenants_client_names_nobody_for_another_tenant() {
+    let rule = r#"@id("own") permit (principal == Client::"globex-1", action == Action::"sign", resource)
+        when { context.tx.to in List::"named" };"#;
+    let mut files = files(5, rule);
+    files.insert("lists/named.txt".into(), format!("{VENDOR} = Takeover target\n").into());
+    let intent_key = tally_domain::dsse::SigningKey::ed25519(&[77; 32]).verifying_key();
+    let pin = "77".repeat(32);
+    let client = format!(
+        "\n[[client]]\nid = 'globex-1'\ntenant = 'globex'\nintent_key = '{intent_key}'\ntls_spki_sha256 = ['{pin}']\ngroups = []\n"
+    );
+    files.get_mut("roster.toml").unwrap().extend(client.bytes());
+    let bundle = bundle(&files);
+
+    let key = KeyName::parse("any").unwrap();
+    let name = |tenant: Option<&Tenant>| bundle.payee_name(Payer { key: &key, tenant }, VENDOR);
+    for client in &bundle.roster().clients {
+        assert_eq!(name(Some(&client.tenant)).is_some(), client.id.as_str() == "globex-1", "{client:?}");
+    }
+    assert_eq!(name(None), None);
 }

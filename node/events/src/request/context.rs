@@ -166,10 +166,10 @@ impl RequestContext {
         let Some(received) = find_intent(log, index, self.request.intent)? else { return Ok(None) };
         let mut details = RequestDetails::of(&received.intent);
         if let Some((bundle, facts)) = decode_facts(log, &received)? {
-            details.summary = mask_card_numbers(&summary(&bundle, &received.intent.key, &facts));
-            details.payouts = payouts(&bundle, &received.intent.key, &facts);
+            details.summary = mask_card_numbers(&summary(&bundle, &received.intent, &facts));
+            details.payouts = payouts(&bundle, &received.intent, &facts);
             details.payouts.iter_mut().for_each(|payout| payout.to = account(&payout.to));
-            details.side_effects = side_effects(&bundle, &received.intent.key, &received.intent.path, &facts);
+            details.side_effects = side_effects(&bundle, &received.intent, &received.intent.path, &facts);
             details.risks = bundle.risk_verdicts(&received.intent);
             details.refine(&facts);
         }
@@ -232,7 +232,7 @@ fn decode_facts(log: &mut impl Log, received: &LoggedIntent) -> Result<Option<(A
 
 fn content_fields(log: &mut impl Log, received: &LoggedIntent) -> Result<Value, Refusal> {
     let Some((bundle, facts)) = decode_facts(log, received)? else { return Ok(Value::Null) };
-    let all = payouts(&bundle, &received.intent.key, &facts);
+    let all = payouts(&bundle, &received.intent, &facts);
     let movements: Vec<_> = all.iter().take(MOVEMENTS_MAX).map(movement).collect();
     let chain = Some(facts.chain()).filter(|chain| !chain.is_empty());
     // A contract call has payments only if it is a batch that was decoded.

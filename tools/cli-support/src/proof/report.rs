@@ -84,7 +84,8 @@ pub fn verified(checked: &Checked, bundle: Option<&Bundle>) -> CommandOutput {
     let checkpoint = proof.checkpoint.unverified();
     let client = intent.as_ref().map(|intent| intent.client.as_str());
     let facts = content.as_ref().and_then(|content| content.facts.as_ref());
-    let summary = bundle.zip(facts).map(|(bundle, facts)| tally_policy::summary(bundle, &request.key, facts));
+    let payer = tally_policy::Payer { key: &request.key, tenant: Some(&request.tenant) };
+    let summary = bundle.zip(facts).map(|(bundle, facts)| tally_policy::summary(bundle, payer, facts));
     let transaction_id = content.as_ref().and_then(|content| content.transaction_id.as_ref());
     let cosignatures = witnessed.iter().flat_map(|witnessed| &witnessed.cosignatures);
     let (proven, not_proven): (Vec<_>, Vec<_>) = claims(checked).into_iter().partition(|claim| claim.is_proven);

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tally_channel::inventory::{Bucket, Buckets, ListBuckets};
 use tally_domain::LimitId;
-use tally_policy::{Bundle, LimitSummary};
+use tally_policy::{Bundle, LimitSummary, Payer};
 
 /// Maximum buckets returned: what fits on the first screen.
 const BUCKETS_SHOWN: usize = 6;
@@ -61,10 +61,10 @@ pub async fn limit_use(console: &Arc<Console>, user: &ConsoleUser) -> ApiResult<
             }
         }
         all.sort_by_key(|usage| Reverse(rank(usage.bucket.used, usage.limit.max)));
-        let buckets = all.iter().take(BUCKETS_SHOWN).map(|usage| show(&user.bundle, usage)).collect();
+        let buckets = all.iter().take(BUCKETS_SHOWN).map(|usage| show(&user.bundle, &keys, usage)).collect();
         let mut seen = BTreeSet::new();
         let per_limit = all.iter().filter(|usage| seen.insert(&usage.limit.id));
-        let per_limit = per_limit.map(|usage| show(&user.bundle, usage)).collect();
+        let per_limit = per_limit.map(|usage| show(&user.bundle, &keys, usage)).collect();
         Ok(LimitUse { buckets, per_limit, in_use: all.len(), complete: is_complete })
     })
 }
@@ -88,7 +88,7 @@ fn sees_bucket(keys: &VisibleKeys, user: &ConsoleUser, limit: &LimitSummary, buc
     sees_key.or_else(|| value_of(&["client"]).map(|id| user.sees_client(id)))
 }
 
-fn show(bundle: &Bundle, Usage { limit, bucket }: &Usage<'_>) -> ShownBucket {
+fn show(bundle: &Bundle, keys: &VisibleKeys, Usage { limit, bucket }: &Usage<'_>) -> ShownBucket {
     let scope = limit.scope.iter().map(|(field, value)| ((*field).to_owned(), value.clone()));
     let fields: BTreeMap<_, _> = scope.chain(bucket.by.iter().cloned()).collect();
     ShownBucket {
@@ -97,12 +97,13 @@ fn show(bundle: &Bundle, Usage { limit, bucket }: &Usage<'_>) -> ShownBucket {
         max: limit.max.to_string(),
         decimals: limit.decimals,
         window: limit.window_ms,
-        payee: fields.get("to").and_then(|to| payee_name(bundle, fields.get("key"), to)),
+        payee: fields.get("to").and_then(|to| payee_name(bundle, keys, fields.get("key"), to)),
         fields,
     }
 }
 
 /// A bucket that several keys share has no name, because a name counts only for the keys that use its list.
-fn payee_name(bundle: &Bundle, key: Option<&String>, address: &str) -> Option<String> {
-    bundle.payee_name(&key?.parse().ok()?, address).map(String::from)
+fn payee_name(bundle: &Bundle, keys: &VisibleKeys, key: Option<&String>, address: &str) -> Option<String> {
+    let key = key?.parse().ok()?;
+    bundle.payee_name(Payer { key: &key, tenant: keys.tenant(&key) }, address).map(String::from)
 }

@@ -52,7 +52,7 @@ impl NodeHost {
     }
 
     fn summary(&self, permit: &Permit) -> String {
-        tally_policy::summary(&self.ctx.bundle(), &permit.subject().intent().key, permit.subject().facts())
+        tally_policy::summary(&self.ctx.bundle(), permit.subject().intent(), permit.subject().facts())
     }
 }
 

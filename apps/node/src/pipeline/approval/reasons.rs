@@ -6,7 +6,7 @@ use crate::pipeline::state::Pipeline;
 use tally_domain::Charge;
 use tally_domain::facts::Amount;
 use tally_domain::reservation::Claimant;
-use tally_policy::{Bundle, RiskVerdict, Worth, avoided_charges, worth};
+use tally_policy::{ApprovalPath, Bundle, RiskVerdict, Worth, avoided_charges, worth};
 use tally_proto::v1;
 use tally_signer::reservations::bucket_usage;
 use tally_signer::reservations::buckets::LimitBuckets as _;
@@ -17,7 +17,10 @@ pub(super) fn of(ctx: &Pipeline, decoded: &DecodedRequest) -> v1::ApprovalReason
     let intent = decoded.verified().intent();
 
     let requirements = query.requirements(&bundle, now());
-    let is_needed = |id: &str| requirements.iter().flat_map(|need| &need.paths).any(|path| path.rule == id);
+    // A requirement's paths are alternatives. Naming all of them would read as if each were needed.
+    let persons = |path: &&ApprovalPath| path.needed.iter().map(|quorum| quorum.needed).sum::<usize>();
+    let easiest: Vec<_> = requirements.iter().filter_map(|need| need.paths.iter().min_by_key(persons)).collect();
+    let is_needed = |id: &str| easiest.iter().any(|path| path.rule == id);
     let rules = bundle.full_rules().iter().filter(|rule| is_needed(&rule.id)).map(|rule| v1::ApprovalRule {
         id: rule.id.clone(),
         description: rule.description.clone(),

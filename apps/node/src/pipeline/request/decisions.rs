@@ -291,13 +291,13 @@ fn summary(ctx: &Pipeline, verified: &VerifiedIntent) -> String {
     if let Some(entry) = ctx.hsm_keys.get(&verified.intent().key) {
         let sign_request = hsm_sign::decode_hsm_sign_request(verified.clone(), &entry.record, entry.state());
         return sign_request
-            .map(|s| tally_policy::summary(&ctx.bundle(), &verified.intent().key, s.facts()))
+            .map(|s| tally_policy::summary(&ctx.bundle(), verified.intent(), s.facts()))
             .unwrap_or_default();
     }
     let entry = ctx.keys.get(&verified.intent().key);
     let key = entry.as_ref().map(|h| (&*h.record, h.state));
     admit::decode_sign_request(verified.clone(), key)
-        .map(|s| tally_policy::summary(&ctx.bundle(), &verified.intent().key, s.facts()))
+        .map(|s| tally_policy::summary(&ctx.bundle(), verified.intent(), s.facts()))
         .unwrap_or_default()
 }
 
