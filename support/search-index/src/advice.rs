@@ -25,7 +25,7 @@ const NAMED_MAX: usize = 100;
 /// The parties that deserve an approver's attention.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct PayeeWarnings {
-    /// Number of new parties, which have gained nothing from this key yet.
+    /// Number of new parties: payees that this key has not paid, and spenders that have gained nothing from it.
     pub first_count: usize,
     /// The new parties, up to `NAMED_MAX`.
     pub first: Vec<String>,
@@ -47,6 +47,13 @@ pub struct PaidBefore {
     pub count: i64,
     /// Their exact sum.
     pub amount: String,
+}
+
+/// An address that gains from a request.
+struct Party {
+    address: String,
+    likeness: String,
+    is_payee: bool,
 }
 
 /// Keeps every address of a signed request for the lookalike check, even if nothing was paid to it.
@@ -91,7 +98,7 @@ impl Index {
     pub fn warnings(&self, entry: &Entry, bundle: &Bundle) -> Result<PayeeWarnings, ActivityError> {
         let parties = self.parties(entry)?;
         let mut listed = BTreeMap::<_, Vec<_>>::new();
-        for payee in bundle.listed_lookalikes(&parties.iter().map(|(_, likeness)| likeness.clone()).collect()) {
+        for payee in bundle.listed_lookalikes(&parties.iter().map(|party| party.likeness.clone()).collect()) {
             listed.entry(lookalike_key(&payee.address).unwrap_or_default()).or_default().push(payee.address);
         }
 
@@ -99,13 +106,15 @@ impl Index {
             "SELECT address FROM paid WHERE (tenant, key, likeness) = (?1, ?2, ?3) AND address <> ?4 LIMIT 1",
         )?;
         let mut warnings = PayeeWarnings::default();
-        for (address, likeness) in parties {
+        for Party { address, likeness, is_payee } in parties {
             let on_a_list = listed.get(&likeness).into_iter().flatten().find(|other| **other != address).cloned();
             let signed = signed_lookalike.query_one([&entry.tenant, &entry.key, &likeness, &address], |row| row.get(0));
             let lookalike = on_a_list.or(signed.optional()?).filter(|_| !likeness.is_empty());
             warnings.alike.extend(lookalike.map(|lookalike| (address.clone(), lookalike)));
 
-            let gains = self.gains(entry, &address)?;
+            // An allowance, however small, must not make a payee look as if it had been paid.
+            let mut gains = self.gains(entry, &address)?;
+            gains.retain(|gain| !is_payee || !gain.asset.is_empty());
             warnings.first.extend(gains.is_empty().then_some(address));
             warnings.paid.extend(gains.into_iter().filter(|gain| !gain.asset.is_empty()));
         }
@@ -117,17 +126,21 @@ impl Index {
         Ok(warnings)
     }
 
-    /// The address and the likeness of each party, once. Revoking an allowance gives its spender nothing.
-    fn parties(&self, entry: &Entry) -> Result<Vec<(String, String)>, ActivityError> {
+    /// Each party, once. Revoking an allowance gives its spender nothing.
+    fn parties(&self, entry: &Entry) -> Result<Vec<Party>, ActivityError> {
         let mut query =
             self.connection.prepare_cached("SELECT flow, amount, address, likeness FROM payment WHERE seq = ?1")?;
+        let rows = query.query_map([entry.place], |row| <(Flow, String, String, String)>::try_from(row))?;
+        let mut movements: Vec<_> = rows.collect::<Result<_, _>>()?;
+        // A party that is both a payee and a spender counts as a payee.
+        movements.sort_by_key(|(flow, ..)| !flow.is_payment());
+
         let mut seen = BTreeSet::new();
         let mut parties = Vec::new();
-        for movement in query.query_map([entry.place], |row| <(Flow, String, String, String)>::try_from(row))? {
-            let (flow, amount, address, likeness) = movement?;
+        for (flow, amount, address, likeness) in movements {
             let gains = flow.is_payment() || flow != Flow::Internal && !is_empty(&amount);
             if gains && seen.insert(address.clone()) {
-                parties.push((address, likeness));
+                parties.push(Party { address, likeness, is_payee: flow.is_payment() });
             }
         }
         Ok(parties)

@@ -12,11 +12,16 @@ use crate::language::Language;
 use rusqlite::{Connection, params};
 use serde::Serialize;
 use tally_domain::UnixMillis;
+use tally_domain::approval::APPROVAL_WINDOW_MAX_MS;
 use tally_events::Kind;
 use tally_proto::v1;
 
 /// How long after its start a node may still miss results. Its peers first have to reach it again, which takes seconds.
 const RECONNECT_MS: u64 = 60_000;
+
+/// How long after a period a downtime still matters to it. A request can be signed for this long after it was made, and
+/// most outcomes and replacements follow sooner.
+const AFTERMATH_MS: u64 = APPROVAL_WINDOW_MAX_MS;
 
 /// The most downtimes in an answer. Beyond that, the oldest become one long downtime.
 const DOWNTIMES_MAX: usize = 1_000;
@@ -60,11 +65,12 @@ pub struct Downtime {
 }
 
 impl Coverage {
-    /// Keeps the gaps that touch a period.
+    /// Keeps the gaps that affect a period.
     #[must_use]
     pub fn within(mut self, since: Option<u64>, until: Option<u64>) -> Self {
         let since = since.unwrap_or(0);
-        self.downtimes.retain(|down| since < down.until && until.is_none_or(|until| down.since < until));
+        let until = until.unwrap_or(u64::MAX).saturating_add(AFTERMATH_MS);
+        self.downtimes.retain(|down| since < down.until && down.since < until);
         self.missing_until.take_if(|end| *end < since);
         self.retained_from.take_if(|start| *start < since);
         self

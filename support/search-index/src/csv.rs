@@ -38,7 +38,10 @@ impl Index {
         presentation: &Presentation,
     ) -> Result<(String, String), ActivityError> {
         let mut text = if after.is_empty() { Row::headings(presentation.language) } else { String::new() };
-        let mut gaps = after.is_empty().then(|| gaps(filter, presentation));
+        let known_gaps = known_gaps(filter, presentation);
+        let all_gaps = || [known_gaps.as_slice(), &[presentation.language.translate(ONE_LOG)]].concat().join(" ");
+        let mut gaps = after.is_empty().then(all_gaps);
+
         let mut next = String::new();
         for entry in self.search(scope, filter, after, CHUNK_REQUESTS, 0)? {
             for mut row in self.csv_rows(&entry, presentation)? {
@@ -50,6 +53,8 @@ impl Index {
                 break;
             }
         }
+
+        text.extend(gaps.filter(|_| !known_gaps.is_empty()).map(|gaps| Row::warning(&gaps).line()));
         Ok((text, next))
     }
 
@@ -84,13 +89,12 @@ impl Index {
     }
 }
 
-fn gaps(filter: &Filter, Presentation { language, coverage, .. }: &Presentation) -> String {
+fn known_gaps(filter: &Filter, Presentation { language, coverage, .. }: &Presentation) -> Vec<String> {
     let coverage = coverage.clone().within(filter.since, filter.until);
     let mut sentences = coverage.warnings(*language);
     let dropped = |time: u64| format!("{} {}.", language.translate(DROPPED), timestamp(time.cast_signed()));
     sentences.extend(coverage.retained_from.map(dropped));
-    sentences.push(language.translate(ONE_LOG));
-    sentences.join(" ")
+    sentences
 }
 
 /// The cells that all rows of a request share.
@@ -100,7 +104,7 @@ fn request_row(entry: &Entry, language: Language) -> Row {
         "" => format!("{}: {}", risk.provider, language.translate("no verdict")),
         answer => format!("{}: {answer}", risk.provider),
     };
-    let texts: [(Column, &str); 18] = [
+    let texts: [(Column, &str); 19] = [
         (Column::Tenant, &entry.tenant),
         (Column::Request, &entry.id),
         (Column::Client, &entry.client),
@@ -118,6 +122,7 @@ fn request_row(entry: &Entry, language: Language) -> Row {
         (Column::ChainId, chain),
         (Column::Replaced, &language.translate(if entry.replaced { "yes" } else { "" })),
         (Column::RiskVerdict, &risks.iter().map(verdict).collect::<Vec<_>>().join(" / ")),
+        (Column::ReportedAt, &entry.reported_at),
         (Column::Slot, entry.exclusion.as_deref().unwrap_or_default()),
     ];
 

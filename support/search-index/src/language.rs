@@ -121,6 +121,7 @@ const CHINESE: &[(&str, &str)] = &[
     ("Price date", "价格日期"),
     ("Risk verdict", "风控结论"),
     ("Nonce or coin", "nonce 或输入"),
+    ("Outcome reported at", "结果报告时间"),
     ("May lack", "可能缺少"),
     ("unlimited", "不限额"),
     ("no verdict", "无结论"),

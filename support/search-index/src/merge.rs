@@ -17,7 +17,7 @@ use crate::report::Table;
 use crate::report::money::{self, Group, Payments};
 use crate::state::State;
 use crate::totals::{Paid, Sign};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use tally_domain::{Currency, UnixMillis};
 
 /// The most CSV text that a merge holds in memory: about a million payments.
@@ -31,11 +31,15 @@ pub(crate) const OTHER_TABLES: &str = "Only the payments and the totals are merg
 
 /// Where a node's export lies in relation to the period.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[expect(missing_docs, reason = "the names say it")]
 pub enum Window {
+    /// Shortly before it.
     Before,
+    /// In it.
     Within,
+    /// Shortly after it.
     After,
+    /// From then on. Only requests that may replace a known one are kept, so this comes after all other exports.
+    Later,
 }
 
 /// Why exports cannot be merged.
@@ -66,6 +70,7 @@ pub struct Merge {
     /// Each request's position in `requests`, by tenant and ID.
     places: HashMap<(String, String), usize>,
     requests: Vec<Request>,
+    slots: HashSet<String>,
     bytes: usize,
 }
 
@@ -74,6 +79,8 @@ struct Request {
     /// The rows of the node that knows most about it.
     lines: String,
     state: State,
+    /// When a client reported that state.
+    reported_at: String,
     /// The tenant, key, chain and nonce or coin, if its transaction uses one up.
     slot: Option<String>,
     pays: bool,
@@ -81,8 +88,8 @@ struct Request {
     window: Window,
     time: String,
     signed_at: Option<String>,
-    /// Whether every node that has it gives it the same state, and says that it is replaced.
-    is_replaced_everywhere: bool,
+    /// Whether a node says that it is replaced.
+    is_replaced_somewhere: bool,
 }
 
 impl Request {
@@ -95,25 +102,25 @@ impl Request {
         Some(Self {
             lines: rows.iter().map(Row::line).collect(),
             state,
+            reported_at: first.get(Column::ReportedAt).into(),
             slot: (!first.get(Column::Slot).is_empty()).then(|| slot.join(" ")),
             pays: rows.iter().any(pays),
             window,
             time: first.get(Column::Time).into(),
             signed_at: Some(first.get(Column::SignedAt)).filter(|time| !time.is_empty()).map(String::from),
-            is_replaced_everywhere: !first.get(Column::Replaced).is_empty(),
+            is_replaced_somewhere: !first.get(Column::Replaced).is_empty(),
         })
     }
 
-    /// A node can miss a reported outcome. Where outcomes differ, a payment rather counts than not. A node that only
-    /// received the signature does not know the rule, and has shorter rows.
-    fn knowledge(&self) -> (u8, usize) {
+    /// A node can miss a reported outcome, so the latest one wins. A node that only received the signature does not know
+    /// the rule, and has shorter rows.
+    fn knowledge(&self) -> (u8, &str, u8, usize) {
         let progress = match self.state {
-            State::Final => 3,
-            State::Unpaid | State::Refused => 2,
-            State::Failed | State::PendingApproval => 1,
+            State::Final | State::Refused => 2,
+            State::Sent | State::Failed | State::PendingApproval => 1,
             _ => 0,
         };
-        (self.state.finality() * 4 + progress, self.lines.len())
+        (self.state.finality(), &self.reported_at, progress, self.lines.len())
     }
 
     fn absorb(&mut self, mut other: Self) {
@@ -123,7 +130,7 @@ impl Request {
         self.window = self.window.min(other.window);
         self.time = other.time.min(std::mem::take(&mut self.time));
         self.signed_at = self.signed_at.take().into_iter().chain(other.signed_at).min();
-        self.is_replaced_everywhere &= other.is_replaced_everywhere && other.state == self.state;
+        self.is_replaced_somewhere |= other.is_replaced_somewhere;
     }
 
     fn is_open(&self) -> bool {
@@ -134,7 +141,7 @@ impl Request {
 impl Merge {
     /// Begins a merge of exports in this language.
     pub fn new(language: Language) -> Self {
-        Self { language, places: HashMap::new(), requests: Vec::new(), bytes: 0 }
+        Self { language, places: HashMap::new(), requests: Vec::new(), slots: HashSet::new(), bytes: 0 }
     }
 
     /// The number of requests so far.
@@ -149,20 +156,34 @@ impl Merge {
     pub fn add(&mut self, window: Window, csv: &str) -> Result<(), MergeError> {
         let csv = csv.strip_prefix(&Row::headings(self.language)).unwrap_or(csv);
         let mut rows = Row::read_all(csv).collect::<Option<Vec<_>>>().ok_or(MergeError::Format)?;
+        rows.retain(|row| !row.get(Column::Request).is_empty());
         rows.iter_mut().for_each(|row| row.set_text(Column::MayLack, ""));
 
         let name = |row: &Row| (row.get(Column::Tenant).to_owned(), row.get(Column::Request).to_owned());
         for rows in rows.chunk_by(|a, b| name(a) == name(b)) {
             let request = Request::read(rows, window, self.language).ok_or(MergeError::Format)?;
+            if window == Window::Later && !request.slot.as_ref().is_some_and(|slot| self.slots.contains(slot)) {
+                continue;
+            }
             let place = *self.places.entry(rows.first().map(name).unwrap_or_default()).or_insert(self.requests.len());
             if let Some(known) = self.requests.get_mut(place) {
                 known.absorb(request);
             } else {
                 self.bytes += request.lines.len();
+                self.slots.extend(request.slot.clone());
                 self.requests.push(request);
             }
         }
         if self.bytes > MAX_BYTES { Err(MergeError::TooLarge) } else { Ok(()) }
+    }
+
+    /// Whether a node says that a request of the period is replaced, but the exports so far do not show by which. The
+    /// caller then adds [`Window::Later`].
+    pub fn lacks_replacement(&self) -> bool {
+        let is_doubtful = |(request, is_replaced): (&Request, bool)| {
+            request.window == Window::Within && request.is_open() && request.is_replaced_somewhere && !is_replaced
+        };
+        self.requests.iter().zip(replaced(&self.requests)).any(is_doubtful)
     }
 
     /// Ends the merge. `sources` has each node that was read, and each signer that was not.
@@ -191,13 +212,10 @@ fn replaced(requests: &[Request]) -> Vec<bool> {
     for members in slots.into_values() {
         let open = || members.iter().filter(|(_, request)| request.is_open());
         let has_final = members.iter().any(|(_, request)| request.state == State::Final);
-        // A replacement can be later than the exports reach. The nodes may also mean one that has failed since.
-        let has_later = open().all(|(_, request)| request.is_replaced_everywhere)
-            && members.iter().all(|(_, request)| request.state != State::Unpaid);
         // Times have whole seconds. Within one, the nodes' own order decides: exports begin with the newest request.
         let newest =
-            open().max_by_key(|(place, one)| (&one.signed_at, !one.is_replaced_everywhere, std::cmp::Reverse(*place)));
-        let counted = newest.filter(|_| !has_final && !has_later).map(|(place, _)| *place);
+            open().max_by_key(|(place, one)| (&one.signed_at, !one.is_replaced_somewhere, std::cmp::Reverse(*place)));
+        let counted = newest.filter(|_| !has_final).map(|(place, _)| *place);
         for (place, _) in open().filter(|(place, _)| Some(*place) != counted) {
             replaced.get_mut(*place).into_iter().for_each(|flag| *flag = true);
         }
@@ -231,11 +249,12 @@ impl Merged {
     /// The lines of the file, with the columns of a node's export.
     pub fn csv(&self) -> impl Iterator<Item = String> {
         let mut gaps = self.warnings(self.language).join(" ");
+        let warning = (self.requests.is_empty() && !gaps.is_empty()).then(|| Row::warning(&gaps).line());
         let line = move |(_, mut row): (Booking, Row)| {
             row.set_text(Column::MayLack, &std::mem::take(&mut gaps));
             row.line()
         };
-        std::iter::once(Row::headings(self.language)).chain(self.rows().map(line))
+        std::iter::once(Row::headings(self.language)).chain(self.rows().map(line)).chain(warning)
     }
 
     fn rows(&self) -> impl Iterator<Item = (Booking, Row)> {

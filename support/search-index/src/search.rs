@@ -129,6 +129,9 @@ pub struct Entry {
     pub limit: String,
     /// The client that reported its state.
     pub reported_by: String,
+    /// When it did, in RFC 3339. Every node that has the report has the same time.
+    #[serde(skip)]
+    pub reported_at: String,
     /// The approvers who have approved it, in alphabetical order.
     pub approvers: Vec<String>,
     /// Whether another signed request with the same nonce or coin counts as outflow instead of this one.
@@ -164,7 +167,8 @@ pub struct HistoryEvent {
 }
 
 const COLUMNS: &str = "seq, time, request.tenant AS tenant, id, intent, client, action, key, state, rule, reason, note,
-                       summary, transaction_id, payments, particulars, subject, condition, reported_by, signed, exclusion";
+                       summary, transaction_id, payments, particulars, subject, condition, reported_by, reported, signed,
+                       exclusion";
 
 /// Reads the [`COLUMNS`]. The other fields are empty.
 fn entry(row: &Row<'_>) -> rusqlite::Result<Entry> {
@@ -188,6 +192,7 @@ fn entry(row: &Row<'_>) -> rusqlite::Result<Entry> {
         subject: row.get("subject")?,
         condition: row.get("condition")?,
         reported_by: row.get("reported_by")?,
+        reported_at: row.get("reported")?,
         signed: row.get("signed")?,
         exclusion: row.get("exclusion")?,
         payments: Vec::new(),

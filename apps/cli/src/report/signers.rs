@@ -4,6 +4,7 @@ use crate::request::list::{Gaps, when_indexed};
 use anyhow::Context as _;
 use std::collections::BTreeMap;
 use std::ops::Range;
+use tally_cli_support::clock::now;
 use tally_cli_support::every_node::endpoints;
 use tally_cli_support::output::Printer;
 use tally_client::{Client, RequestFilter, Tenants};
@@ -71,11 +72,13 @@ impl Export<'_> {
 
         let mut merge = Merge::new(self.language());
         let mut sources = BTreeMap::new();
+        let mut read = Vec::new();
         for (index, endpoint) in endpoints {
             let Some(node) = client.pinned(index) else { continue };
             match self.add_node(&mut merge, &node, out, period).await {
-                Ok((Coverage { node, signers, .. }, source)) => {
-                    sources.insert(node, source);
+                Ok((Coverage { node: name, signers, .. }, source)) => {
+                    read.push((name.clone(), node));
+                    sources.insert(name, source);
                     for signer in signers {
                         sources.entry(signer).or_insert(Source::Unread);
                     }
@@ -84,6 +87,16 @@ impl Export<'_> {
                     return Err(error.to_string());
                 }
                 Err(error) => out.note(&format!("cannot read the log of {endpoint}: {error:#}")),
+            }
+        }
+
+        if merge.lacks_replacement() {
+            let later = period.end.plus(MARGIN_MS)..now().plus(MARGIN_MS);
+            for (name, node) in read {
+                if let Err(error) = self.add_window(&mut merge, &node, out, Window::Later, &later).await {
+                    out.note(&format!("cannot read the later payments of {name}: {error:#}"));
+                    sources.insert(name, Source::Unread);
+                }
             }
         }
 
@@ -98,26 +111,36 @@ impl Export<'_> {
         out: Printer,
         period: &Range<UnixMillis>,
     ) -> anyhow::Result<(Coverage, Source)> {
-        let mut parts = 0;
-        let mut add = async |window: Window, times: Range<UnixMillis>| {
-            let take = |csv: &[u8]| {
-                parts += 1;
-                if parts % PROGRESS_PARTS == 0 {
-                    out.note(&format!("merging the nodes' logs: {} requests so far", merge.request_count()));
-                }
-                Ok(merge.add(window, str::from_utf8(csv).map_err(|_| MergeError::Format)?)?)
-            };
-            self.read(node, out, &times, take).await
-        };
-
         let before = period.start.minus(MARGIN_MS)..period.start;
-        if !before.is_empty() {
-            add(Window::Before, before).await?;
-        }
-        let gaps = add(Window::Within, period.clone()).await?;
-        add(Window::After, period.end..period.end.plus(MARGIN_MS)).await?;
+        self.add_window(merge, node, out, Window::Before, &before).await?;
+        let gaps = self.add_window(merge, node, out, Window::Within, period).await?;
+        self.add_window(merge, node, out, Window::After, &(period.end..period.end.plus(MARGIN_MS))).await?;
 
         let source = gaps.complete_since.filter(|time| period.start <= *time).map_or(Source::Whole, Source::From);
         Ok((gaps.coverage.context("the node is older than version 0.5")?, source))
+    }
+
+    async fn add_window(
+        self,
+        merge: &mut Merge,
+        node: &Client,
+        out: Printer,
+        window: Window,
+        times: &Range<UnixMillis>,
+    ) -> anyhow::Result<Gaps> {
+        // A filter that ends at zero would have no end.
+        if times.is_empty() {
+            return Ok(Gaps::default());
+        }
+
+        let mut parts = 0;
+        let take = |csv: &[u8]| {
+            parts += 1;
+            if parts % PROGRESS_PARTS == 0 {
+                out.note(&format!("merging the nodes' logs: {} requests so far", merge.request_count()));
+            }
+            Ok(merge.add(window, str::from_utf8(csv).map_err(|_| MergeError::Format)?)?)
+        };
+        self.read(node, out, times, take).await
     }
 }

@@ -48,6 +48,7 @@ columns! {
     PriceDate = "Price date",
     RiskVerdict = "Risk verdict",
     Slot = "Nonce or coin",
+    ReportedAt = "Outcome reported at",
     MayLack = "May lack",
 }
 
@@ -74,6 +75,13 @@ impl Row {
             let cells: Vec<_> = split_unquoted(line.strip_suffix('\r')?, ',').map(String::from).collect();
             (cells.len() == HEADINGS.len()).then_some(Self(cells))
         })
+    }
+
+    /// The only row of a file that has no requests, but may lack some.
+    pub(crate) fn warning(gaps: &str) -> Self {
+        let mut row = Self::empty();
+        row.set_text(Column::MayLack, gaps);
+        row
     }
 
     pub(crate) fn line(&self) -> String {

@@ -63,7 +63,7 @@ impl Node {
 }
 
 fn name(number: usize) -> Value {
-    json!({ "tenant": "acme", "key": "hot", "request": RequestId((number as u128).to_be_bytes()).to_string() })
+    json!({ "tenant": "acme", "key": "hot", "request": RequestId((number as u128 + 1).to_be_bytes()).to_string() })
 }
 
 fn details(request: &Request) -> RequestDetails {
@@ -112,7 +112,7 @@ impl History {
     fn stop_or_start(&mut self, node: usize, time: u64) {
         if !self.nodes[node].is_up {
             self.nodes[node].start(time);
-        } else if self.nodes.iter().filter(|node| node.is_up).count() > 1 {
+        } else if self.nodes.iter().filter(|node| node.is_up).count() > 2 {
             self.nodes[node].is_up = false;
         }
     }
@@ -141,10 +141,7 @@ impl History {
 
     fn report_outcome(&mut self, random: &mut Random, time: u64) {
         let number = self.requests.len().saturating_sub(1 + random.below(8) as usize);
-        let Some(request) = self.requests.get_mut(number).filter(|one| ["signed", "sent"].contains(&one.reported))
-        else {
-            return;
-        };
+        let Some(request) = self.requests.get_mut(number) else { return };
         let progress = ["sent", "final", "failed"][random.below(3) as usize];
         for (at, node) in
             self.nodes.iter_mut().enumerate().filter(|(at, node)| node.is_up && request.signed[*at].is_some())
@@ -269,11 +266,16 @@ fn sum_screen(index: &Index, (since, until): (u64, u64)) -> [u64; 2] {
 fn merged(history: &History, (since, until): (u64, u64), language: Language) -> tally_search_index::Merged {
     let mut merge = Merge::new(language);
     let windows =
-        [(Window::Before, (0, since)), (Window::Within, (since, until)), (Window::After, (until, 9 * DAY_MS))];
+        [(Window::Before, (0, since)), (Window::Within, (since, until)), (Window::After, (until, until + QUARTER_MS))];
     for node in &history.nodes {
         for (window, times) in windows {
             export(&node.index, times, language).iter().for_each(|part| merge.add(window, part).unwrap());
         }
+    }
+    if merge.lacks_replacement() {
+        let later =
+            history.nodes.iter().flat_map(|node| export(&node.index, (until + QUARTER_MS, 99 * DAY_MS), language));
+        later.for_each(|part| merge.add(Window::Later, &part).unwrap());
     }
     merge.finish((1..=NODES).map(|n| (format!("node-{n}"), Source::Whole)).collect())
 }

@@ -143,7 +143,7 @@ fn csv_has_the_fee_once_and_a_consolidation_in_its_own_column() {
         let rows = english.lines().filter(|row| row.contains(key)).map(|row| row.split(',').collect::<Vec<_>>());
         rows.map(|row| wanted.iter().map(|column| row[*column]).collect::<Vec<_>>().join(",")).collect()
     };
-    assert!(csv::Reader::from_reader(english.as_bytes()).records().all(|row| row.unwrap().len() == 36), "{english}");
+    assert!(csv::Reader::from_reader(english.as_bytes()).records().all(|row| row.unwrap().len() == 37), "{english}");
     assert_eq!(columns("Time", &[7, 15, 18, 22]), [r#""Amount","Transaction","Chain","Internal amount""#]);
     let batch = [r#"0.1,"Base","eip155:8453",0.002,"ETH""#, r#"0.2,"Base","eip155:8453",,"#];
     assert_eq!(columns(&"01".repeat(16), &[7, 18, 19, 20, 21]), batch);
