@@ -149,8 +149,8 @@ var activity = {
   "find asset": ["Asset", "资产"],
   "find state": ["State", "状态"],
   "find dates": ["Dates refer to", "日期依据"],
-  activityOfRequest: ["The request", "请求时间"],
-  activityOfSignature: ["The signature", "签名时间"],
+  activityOfRequest: ["Request", "请求时间"],
+  activityOfSignature: ["Signature", "签名时间"],
   activitySignedAt: ["Signed at", "签名时间"],
   activityFunding: ["{0} (funding)", "{0}（注资）"],
   "find since": ["Start date", "开始日期"],
@@ -5488,6 +5488,7 @@ var PERIOD_FORMAT = new Intl.DateTimeFormat(locale, {
   timeZone: "UTC"
 });
 var FIRST = ["summary", "totals", "payments"];
+var STYLES = { totals: "asset-totals", payments: "payment-totals" };
 var NARROW = ["signatures", "approvals", "limits"];
 var NUMBERED = {
   "key.refreshed": "reportEpoch",
@@ -5598,7 +5599,7 @@ function renderTable(source2, hasGaps) {
     return [remark && (hasGaps ? notice("warn", remark) : h("p", "soft", remark)), stats(rows.map(figure2))];
   }
   const [headings, cells] = (LAYOUTS[id] ?? counts)(source2);
-  const style = id === "payments" ? "payment-totals" : LAYOUTS[id] === changes ? "change-log" : "";
+  const style = STYLES[id] ?? (LAYOUTS[id] === changes ? "change-log" : "");
   return card(
     id === "refusals" ? t("reportRefusals") : title3,
     rows.length > 0 && h("div", style, table(headings, cells, id === "roots" || style === "change-log")),
@@ -5902,10 +5903,10 @@ function renderPending(request3) {
     whyItWaits(request3),
     h("h2", isAmount ? "amount" : "verdict", isAmount ? heading2 : kind ?? t("request")),
     isAmount && h("div", "soft", kind),
-    value && hint(value),
     only2 && h("div", "payee", payeeName(only2), address(only2.address), remarks(only2)),
     redWarnings(request3, text),
     amberWarnings(request3, text),
+    value && hint(value),
     lines.filter((line) => line.kind === "allowance").map((line) => h("p", "", renderLine(line))),
     quoted2.length > 0 && pre(quoted2.join("\n")),
     payments3.length > 1 && paymentList(payments3),

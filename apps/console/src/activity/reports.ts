@@ -42,6 +42,8 @@ const PERIOD_FORMAT = new Intl.DateTimeFormat(locale, {
 /** The tables at the top, in their order. */
 const FIRST = ["summary", "totals", "payments"];
 
+const STYLES: Record<string, string> = { totals: "asset-totals", payments: "payment-totals" };
+
 /** The tables that are narrow enough to stand side by side. */
 const NARROW = ["signatures", "approvals", "limits"];
 
@@ -174,7 +176,7 @@ function renderTable(source: Table, hasGaps: boolean): Child {
     return [remark && (hasGaps ? notice("warn", remark) : h("p", "soft", remark)), stats(rows.map(figure))];
   }
   const [headings, cells] = (LAYOUTS[id] ?? counts)(source);
-  const style = id === "payments" ? "payment-totals" : LAYOUTS[id] === changes ? "change-log" : "";
+  const style = STYLES[id] ?? (LAYOUTS[id] === changes ? "change-log" : "");
   return card(
     id === "refusals" ? t("reportRefusals") : title,
     rows.length > 0 && h("div", style, table(headings, cells, id === "roots" || style === "change-log")),

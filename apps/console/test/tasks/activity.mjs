@@ -53,7 +53,7 @@ async function paymentsAreApartFromAdministration(world) {
   const { ids } = world;
   const dana = await world.open("dana", "activity");
   const expected = {
-    paid: /2 500 USDC Hosting vendor Invoice 2026-117.* hot Ethereum [\d.]+ ETH Confirmed Reported by payouts-1/,
+    paid: /2 500 USDC 2.500\.00 USD Hosting vendor Invoice 2026-117.* hot Ethereum [\d.]+ ETH Confirmed Reported by payouts-1/,
     sent: /480\.25 USDC .* Sent Reported by payouts-1/,
     base: /900 USDC .* hot Base .*Signed, not reported as sent/,
     bankFile: /4 430\.40 EUR FR1420041010050500013M02606 and 1 more bank Bank/,

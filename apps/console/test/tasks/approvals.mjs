@@ -109,7 +109,7 @@ async function approveBatchAfterReview(world) {
   const { page } = dana;
   const row = (id) => page.locator(`tr:has([href$='${id}'])`);
   const cells = new RegExp(
-    `1\u202f010 USDC\\s+Ethereum · hot\\s+Hosting vendor\\s+${VENDOR}\\s+batch one\\s+Nobody`,
+    `1\u202f010 USDC\\s+1\u202f010.00 USD\\s+Ethereum · hot\\s+Hosting vendor\\s+${VENDOR}\\s+batch one\\s+Nobody`,
     "i",
   );
   assert.match(await row(ids[0]).innerText(), cells);
@@ -158,7 +158,7 @@ async function flaggedRequestMustBeOpened(world) {
 
   await world.open("dana", `request/acme/${id}`);
   assert.match(await dana.page.locator(".pending").innerText(), /^Rule \S+ requires approval by 2 of treasury/);
-  assert.match(await dana.page.locator(".pending").innerText(), /2 payments, 2.620 USDC in all/);
+  assert.match(await dana.page.locator(".pending").innerText(), /3 payments, 3.520 USDC in all/);
   await world.cluster.tally(`reject ${id} --key client/people/bob.key --yes --reason=test`);
 }
 
