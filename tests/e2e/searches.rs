@@ -6,6 +6,7 @@ use crate::harness::cluster::Cluster;
 use crate::harness::requests::*;
 use crate::harness::wait::{wait_for, wait_until};
 use serde_json::{Value, json};
+use tally_client::Tenants;
 use tally_proto::v1::RequestFilter;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -70,6 +71,11 @@ async fn a_node_names_its_downtime_and_the_report_has_what_it_missed() {
     let listed = cluster.at(0).search_signed(RequestFilter::default(), 10, None).await.unwrap();
     let downtimes = listed.coverage.unwrap().downtimes;
     assert!(downtimes.iter().any(|down| down.contains(&missed_at)), "{downtimes:?}");
+
+    // An export of one tenant passes the node's check of its rows, even if it has only the warning.
+    let empty = RequestFilter { key: "unused".into(), ..RequestFilter::default() };
+    let export = cluster.client_at("payouts-2", 0).export_requests(Tenants::Own, empty, "en", None).await.unwrap();
+    assert!(String::from_utf8(export.found).unwrap().contains("This node was stopped"));
 
     let merged = cluster.run_json(0, "tally report --since 1d");
     assert_eq!(merged["payments_complete"], true);

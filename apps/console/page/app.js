@@ -5188,7 +5188,8 @@ function whyItWaits({ reasons, state: state2 }) {
   if (!reasons) return null;
   const { rules: rules2, asked, limits, risks } = reasons;
   const sentences2 = [...limits.map(passedLimit), asked && limits.length === 0 && t("whyAsked"), ...rules2.map(rule)];
-  const lines = sentences2.filter(Boolean).map((sentence2) => h("div", "", sentence2));
+  const verdicts = risks.filter((risk) => !risk.flagged).map(riskSentence);
+  const lines = [...sentences2, ...verdicts].filter(Boolean).map((sentence2) => h("div", "", sentence2));
   return [riskNotice(risks), state2 === "waiting" && h("div", "why", lines)];
 }
 function valueLine({ reasons }) {

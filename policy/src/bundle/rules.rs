@@ -22,6 +22,7 @@ mod short_circuit;
 mod source;
 pub(crate) mod static_match;
 
+pub(crate) use conditions::absent_attribute;
 pub(crate) use failures::can_fail;
 pub(crate) use field_uses::FieldUses;
 pub use later_fields::reads_field;
@@ -254,6 +255,11 @@ impl Rules {
         let cache = self.conditions.for_request(request, entities);
         let refuted = rule.conditions.iter().find(|number| cache.is_refuted(**number, &is_missing));
         refuted.filter(|_| !rule.tests_presence()).map(|number| self.conditions.display(*number))
+    }
+
+    /// The rule's conditions. Each must be true for it to match.
+    pub(crate) fn expressions<'a>(&'a self, rule: &'a Rule) -> impl Iterator<Item = &'a cedar_policy::Expression> {
+        rule.conditions.iter().filter_map(|number| self.conditions.expression(*number))
     }
 
     /// Returns (rule, first failed condition) for every permit whose scope matches. Permits that met more conditions

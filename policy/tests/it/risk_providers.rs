@@ -268,6 +268,17 @@ fn an_answer_is_flagged_if_it_rules_out_a_permit_without_approvals() {
         assert_eq!(answers(&bundle, &intent), [(String::new(), true)]);
     }
 
+    // The answer also counts where a condition reads the transaction too.
+    for clause in [
+        "when { context.tx.asset == \"ETH\" || context.risk.score <= 70 }",
+        "unless { context.risk.score > 70 && context.tx.asset == \"USDC\" }",
+        "when { context.risk.score < 5 || context.tx.asset == \"ETH\" || context.risk.score <= 70 }",
+    ] {
+        let mixed = bundle_with(&[("permit", clause)]);
+        let flags = [scored(70), scored(71), unscored()].map(|intent| answers(&mixed, &intent)[0].1);
+        assert_eq!(flags, [false, true, true], "{clause}");
+    }
+
     let for_another_key = bundle_with(&[("permit", "when { resource == Key::\"cold\" && context.risk.score < 30 }")]);
     assert_eq!(answers(&for_another_key, &unscored()), []);
     assert_eq!(answers(&for_another_key, &scored(99)), [("low, score 99".into(), false)]);

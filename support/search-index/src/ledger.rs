@@ -4,7 +4,7 @@
 //! `spend` has a row for each signed request that moves or allows something. It belongs to the time of its first
 //! signature. Its *slot* is the nonce or coin that the transaction uses up. Only one transaction of a slot can execute,
 //! so a fee increase must not count again. A request counts if it is reported as final. In a slot without such a
-//! request, the newest one counts that pays something and is not reported as failed. `booked` is the [`Booking`] under
+//! request, the last signed one counts that pays something and is not reported as failed. `booked` is the [`Booking`] under
 //! which the sums have the request at present.
 //!
 //! The table outlives the requests that retention deletes, for as long as a query of the outflow can reach them.
@@ -66,10 +66,13 @@ pub(crate) struct Spend {
 
 /// Updates the sums after a request has been signed, or its outcome has been reported.
 pub(crate) fn update(c: &Connection, seq: i64) -> Result<(), ActivityError> {
-    let sql = "SELECT time, tenant, key, groups, state, exclusion, particulars, booked FROM signature WHERE seq = ?1";
-    type Row = (i64, String, String, String, State, Option<String>, Particulars, Option<Booking>);
+    let sql =
+        "SELECT time, tenant, key, groups, state, exclusion, particulars, booked, leaf FROM signature WHERE seq = ?1";
+    type Row = (i64, String, String, String, State, Option<String>, Particulars, Option<Booking>, i64);
     let signature: Option<Row> = c.prepare_cached(sql)?.query_one([seq], |row| row.try_into()).optional()?;
-    let Some((time, tenant, key, groups, state, exclusion, particulars, booked)) = signature else { return Ok(()) };
+    let Some((time, tenant, key, groups, state, exclusion, particulars, booked, leaf)) = signature else {
+        return Ok(());
+    };
 
     if booked.is_none() {
         c.prepare_cached("UPDATE request SET signed = ?2 WHERE seq = ?1")?.execute([seq, time])?;
@@ -92,7 +95,7 @@ pub(crate) fn update(c: &Connection, seq: i64) -> Result<(), ActivityError> {
     };
 
     let was_newest = newest_open(c, &slot)?;
-    let sql = "INSERT INTO spend VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, NULL)
+    let sql = "INSERT INTO spend VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, NULL)
                ON CONFLICT DO UPDATE SET standing = ?3, state = ?10";
     let totals = serde_json::json!(totals).to_string();
     c.prepare_cached(sql)?.execute(params![
@@ -105,7 +108,8 @@ pub(crate) fn update(c: &Connection, seq: i64) -> Result<(), ActivityError> {
         groups,
         chain,
         totals,
-        state.as_str()
+        state.as_str(),
+        leaf
     ])?;
 
     // The slot's other open requests are replaced both before and after this change.
@@ -114,15 +118,16 @@ pub(crate) fn update(c: &Connection, seq: i64) -> Result<(), ActivityError> {
 }
 
 fn newest_open(c: &Connection, slot: &str) -> rusqlite::Result<Option<i64>> {
-    let mut find = c.prepare_cached("SELECT max(seq) FROM spend WHERE slot = ?1 AND standing = 'open'")?;
-    find.query_one([slot], |row| row.get(0))
+    let mut find =
+        c.prepare_cached("SELECT seq FROM spend WHERE slot = ?1 AND standing = 'open' ORDER BY leaf DESC LIMIT 1")?;
+    find.query_one([slot], |row| row.get(0)).optional()
 }
 
 /// Moves a request to the booking that its slot now gives it.
 fn rebook(c: &Connection, seq: i64) -> Result<(), ActivityError> {
     let sql = "SELECT time, tenant, key, groups, chain, totals, state, booked, standing = 'open' AND (
                    EXISTS (SELECT 1 FROM spend WHERE slot = own.slot AND standing = 'final')
-                   OR EXISTS (SELECT 1 FROM spend WHERE slot = own.slot AND standing = 'open' AND seq > own.seq))
+                   OR EXISTS (SELECT 1 FROM spend WHERE slot = own.slot AND standing = 'open' AND leaf > own.leaf))
                FROM spend AS own WHERE seq = ?1";
     type Row = (i64, String, String, String, String, String, State, Option<Booking>, bool);
     let (time, tenant, key, groups, chain, totals, state, old, is_replaced): Row =

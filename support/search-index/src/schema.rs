@@ -114,9 +114,9 @@ pub(crate) const SCHEMA: &str = "
     CREATE TABLE spend (
         seq INTEGER PRIMARY KEY, slot TEXT NOT NULL, standing TEXT NOT NULL, time INTEGER NOT NULL, tenant TEXT NOT NULL,
         key TEXT NOT NULL, groups TEXT NOT NULL, chain TEXT NOT NULL, totals TEXT NOT NULL, state TEXT NOT NULL,
-        booked TEXT
+        leaf INTEGER NOT NULL, booked TEXT
     ) STRICT;
-    CREATE INDEX spend_by_slot ON spend (slot, standing);
+    CREATE INDEX spend_by_slot ON spend (slot, standing, leaf);
     CREATE TABLE outflow (
         tenant TEXT, key TEXT, time INTEGER, chain TEXT, asset TEXT, confirmed BLOB NOT NULL, unconfirmed BLOB NOT NULL,
         count INTEGER NOT NULL, funding BLOB NOT NULL, PRIMARY KEY (tenant, key, time, chain, asset)

@@ -42,7 +42,8 @@ export function whyItWaits({ reasons, state }: PendingRequest): Child {
   if (!reasons) return null;
   const { rules, asked, limits, risks } = reasons;
   const sentences = [...limits.map(passedLimit), asked && limits.length === 0 && t("whyAsked"), ...rules.map(rule)];
-  const lines = sentences.filter(Boolean).map((sentence) => h("div", "", sentence));
+  const verdicts = risks.filter((risk) => !risk.flagged).map(riskSentence);
+  const lines = [...sentences, ...verdicts].filter(Boolean).map((sentence) => h("div", "", sentence));
   return [riskNotice(risks), state === "waiting" && h("div", "why", lines)];
 }
 

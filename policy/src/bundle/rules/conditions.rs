@@ -30,7 +30,7 @@ pub(super) struct ConditionCache<'a> {
 
 /// The attribute that a record lacked, if that is the error. Cedar exposes the name only in its message. If that
 /// wording changes, the error is treated as an ordinary evaluation error, which denies the request.
-pub(super) fn absent_attribute(error: &EvaluationError) -> Option<String> {
+pub(crate) fn absent_attribute(error: &EvaluationError) -> Option<String> {
     let EvaluationError::RecordAttrDoesNotExist(absent) = error else { return None };
     absent.to_string().split('`').nth(1).map(str::to_owned)
 }
@@ -52,6 +52,10 @@ impl Conditions {
     /// Returns the source text of the condition at this index.
     pub(super) fn display(&self, position: usize) -> &str {
         self.list.get(position).map_or("", |condition| &condition.display)
+    }
+
+    pub(super) fn expression(&self, position: usize) -> Option<&Expression> {
+        self.list.get(position).map(|condition| &condition.expression)
     }
 
     pub(super) fn for_request<'a>(&'a self, request: &'a Request, entities: &'a Entities) -> ConditionCache<'a> {

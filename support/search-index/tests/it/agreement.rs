@@ -117,10 +117,12 @@ impl History {
         }
     }
 
+    /// Signs one or two requests. The second was made first, and has waited longer.
     fn sign(&mut self, random: &mut Random, time: u64) {
-        let number = self.requests.len();
+        let first = self.requests.len();
+        let numbers = first..=first + random.below(2) as usize;
         let flows = [Flow::Payment, Flow::Payment, Flow::Payment, Flow::Funding, Flow::Consolidation, Flow::Allowance];
-        let mut request = Request {
+        self.requests.extend(numbers.clone().map(|number| Request {
             flow: flows[random.below(6) as usize],
             amount: random.below(8) * 125,
             // Many requests replace a recent one.
@@ -128,15 +130,19 @@ impl History {
             signed: [None; NODES],
             outcome: ["signed"; NODES],
             reported: "signed",
-        };
+        }));
+
         for (at, node) in self.nodes.iter_mut().enumerate().filter(|(_, node)| node.is_up) {
+            // The requests have waited for approval since an earlier period.
+            for number in numbers.clone().rev() {
+                node.log(Kind::Submitted, time - QUARTER_MS / 2, name(number), details(&self.requests[number]));
+            }
             let signed = time + random.below(SKEW_MS);
-            // The request has waited for approval since an earlier period.
-            node.log(Kind::Submitted, time - QUARTER_MS / 2, name(number), details(&request));
-            node.log(Kind::Signed, signed, name(number), RequestDetails::default());
-            request.signed[at] = Some(signed);
+            for (number, signed) in numbers.clone().zip([signed, signed + 1_000]) {
+                node.log(Kind::Signed, signed, name(number), RequestDetails::default());
+                self.requests[number].signed[at] = Some(signed);
+            }
         }
-        self.requests.push(request);
     }
 
     fn report_outcome(&mut self, random: &mut Random, time: u64) {

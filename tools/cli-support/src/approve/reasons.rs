@@ -54,6 +54,7 @@ pub fn reason_lines(reasons: &ApprovalReasons) -> Vec<String> {
         lines.push(field("why it waits", why.trim_end()));
     }
 
+    lines.extend(risks(reasons).filter(|risk| !risk.flagged).map(|risk| field("risk", risk.sentence())));
     lines.extend(reasons.value.iter().map(|value| {
         let least = if value.partial { "at least " } else { "" };
         let date = value.as_of.to_string();

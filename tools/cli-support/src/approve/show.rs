@@ -146,16 +146,20 @@ fn most_open<Node>(views: &[(Node, PendingInfo)], now: UnixMillis) -> Option<&Pe
     })
 }
 
-/// Fetches the text of exactly this view. Another node may hold another intent under its ID.
+/// Fetches the text of exactly this view. Another node may hold another intent under its ID. Nodes before version
+/// 0.5 do not say whether a request is flagged, so their answer is the last resort.
 async fn fetch_details(views: &[(Client, PendingInfo)], request: &PendingInfo) -> Option<PendingDetails> {
+    let mut without_reasons = None;
     for (node, _) in views {
         match node.pending_details(request.request_id).await {
-            Ok(details) if summary_digest(&details.request.summary) == request.summary_digest => return Some(details),
-            Err(_) if request.expires_at <= now() => return None,
-            _ => {}
+            Ok(details) if summary_digest(&details.request.summary) != request.summary_digest => {}
+            Ok(details) if details.reasons.is_some() => return Some(details),
+            Ok(details) => without_reasons = without_reasons.or(Some(details)),
+            Err(_) if request.expires_at <= now() => break,
+            Err(_) => {}
         }
     }
-    None
+    without_reasons
 }
 
 /// Shortens a summary to its first payment or allowance, or else to its headline, and adds what risk providers say.

@@ -250,7 +250,9 @@ fn a_reason_shows_no_card_number() {
 /// Nodes do not depend on this crate, so they have their own list of its verdicts.
 #[test]
 fn nodes_recognize_the_model_and_explain_every_verdict() {
-    assert!(tally_risk::Settings::default().model().starts_with("history-"));
+    let model = tally_risk::Settings::default().model();
+    let digits = model.strip_prefix("history-").unwrap();
+    assert!(digits.len() == 16 && digits.bytes().all(|digit| digit.is_ascii_hexdigit()), "{model}");
     for verdict in tally_risk::Verdict::ALL {
         let risk =
             tally_policy::RiskVerdict { verdict: Some(verdict.name().into()), built_in: true, ..Default::default() };

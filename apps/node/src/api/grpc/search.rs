@@ -144,7 +144,9 @@ pub async fn export(
 ) -> Result<v1::ExportRequestsResponse, Refusal> {
     let headings = usize::from(params.page_token.is_empty());
     let Proto(part) = ask(node, ExportRequests(tenants.clone(), Proto(params))).await?;
-    check_reply(csv_tenants(&String::from_utf8_lossy(&part.csv)).skip(headings).all(|name| covers(&tenants, name)))?;
+    // A row without a tenant says what an empty export lacks.
+    let is_allowed = |name: &str| name.is_empty() || covers(&tenants, name);
+    check_reply(csv_tenants(&String::from_utf8_lossy(&part.csv)).skip(headings).all(is_allowed))?;
     Ok(part)
 }
 
