@@ -50,6 +50,11 @@ pub(crate) fn apply(
             ledger::update(c, seq)?;
         }
     }
+    if event.kind == Kind::Signed {
+        for outcome in retention::take_outcomes(c, event)? {
+            apply_outcome(c, &outcome, first_stored)?;
+        }
+    }
     if matches!(event.kind, Kind::Frozen | Kind::Unfrozen | Kind::BundleVetoed) {
         let mut update = c.prepare_cached("UPDATE requester SET leaf = ?2 WHERE intent = ?1 AND leaf IS NULL")?;
         update.execute(params![event.text("intent"), entry])?;
@@ -60,6 +65,11 @@ pub(crate) fn apply(
         insert.execute(params![entry, time, kind, Null, tenant, key, actor, detail])?;
     }
     Ok(())
+}
+
+/// Applies an outcome whose request the index has, so that no details are needed.
+fn apply_outcome(c: &Connection, outcome: &IndexEvent, first_stored: u64) -> Result<(), ActivityError> {
+    apply(c, outcome, first_stored, || Ok(RequestDetails::default()))
 }
 
 /// The event's type. A refresh and a repair also give a key new shares, and only their request tells them apart.
@@ -102,8 +112,8 @@ fn find_or_insert_request(
             retention::delete_request(c, seq)?;
         }
         Some(_) => return Ok(None),
-        // Retention has deleted the request.
-        None if event.kind == Kind::Reported => return Ok(None),
+        // Retention has deleted the request, or it is in a gap.
+        None if event.kind == Kind::Reported => return retention::keep_outcome(c, event).map(|()| None),
         None => {}
     }
     let seq = event.entry.cast_signed();

@@ -63,6 +63,7 @@ const CHINESE: &[(&str, &str)] = &[
     ),
     (csv::DROPPED, "节点已删除以下时间之前的请求（UTC）："),
     (merge::MERGED_FROM, "付款数据合并自以下节点的日志："),
+    (merge::FORMER_SIGNERS, "其中不含已离开集群的节点用其自身 HSM 签名的付款。"),
     (merge::UNREAD, "无法读取以下签名节点的日志，因此可能缺少部分付款："),
     (merge::PARTIAL, "以下日志仅自较晚的时间起完整，因此可能缺少部分付款（UTC）："),
     (merge::OTHER_TABLES, "只有付款和合计经过合并，其他表格均来自单个节点的日志。"),

@@ -45,3 +45,4 @@ pub use presentation::{Presentation, PriceList};
 pub use report::{KeyRows, LogRoot, Period, Report, Table, html, in_reading_order};
 pub use retention::Gap;
 pub use search::{Entry, Filter, HistoryEvent, Payment, Scope};
+pub use totals::DAY_MS;

@@ -24,6 +24,7 @@ use tally_domain::{Currency, UnixMillis};
 const MAX_BYTES: usize = 512 * 1024 * 1024;
 
 pub(crate) const MERGED_FROM: &str = "The payments are merged from the logs of";
+pub(crate) const FORMER_SIGNERS: &str = "They lack what a node that has left the cluster signed with its own HSM.";
 pub(crate) const UNREAD: &str = "This may lack payments, because the logs of these signers could not be read:";
 pub(crate) const PARTIAL: &str =
     "This may lack payments, because these logs are complete only from a later time (UTC):";
@@ -32,6 +33,8 @@ pub(crate) const OTHER_TABLES: &str = "Only the payments and the totals are merg
 /// Where a node's export lies in relation to the period.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Window {
+    /// Long before it. Like [`Window::Later`].
+    Earlier,
     /// Shortly before it.
     Before,
     /// In it.
@@ -162,7 +165,9 @@ impl Merge {
         let name = |row: &Row| (row.get(Column::Tenant).to_owned(), row.get(Column::Request).to_owned());
         for rows in rows.chunk_by(|a, b| name(a) == name(b)) {
             let request = Request::read(rows, window, self.language).ok_or(MergeError::Format)?;
-            if window == Window::Later && !request.slot.as_ref().is_some_and(|slot| self.slots.contains(slot)) {
+            if matches!(window, Window::Earlier | Window::Later)
+                && !request.slot.as_ref().is_some_and(|slot| self.slots.contains(slot))
+            {
                 continue;
             }
             let place = *self.places.entry(rows.first().map(name).unwrap_or_default()).or_insert(self.requests.len());
@@ -178,7 +183,8 @@ impl Merge {
     }
 
     /// Whether a node says that a request of the period is replaced, but the exports so far do not show by which. The
-    /// caller then adds [`Window::Later`].
+    /// caller then adds [`Window::Later`], and if that does not help, [`Window::Earlier`]: a first version can
+    /// become final after its fee increase.
     pub fn lacks_replacement(&self) -> bool {
         let is_doubtful = |(request, is_replaced): (&Request, bool)| {
             request.window == Window::Within && request.is_open() && request.is_replaced_somewhere && !is_replaced
@@ -287,6 +293,7 @@ impl Merged {
         let read = self.sources.iter().filter(|(_, source)| **source != Source::Unread).map(|(node, _)| node.as_str());
         let mut source = self.warnings(language);
         source.push(format!("{} {}.", language.translate(MERGED_FROM), read.collect::<Vec<_>>().join(", ")));
+        source.push(language.translate(FORMER_SIGNERS));
         for table in tables {
             match table.id.as_str() {
                 "summary" => table.add_remark(&language.translate(OTHER_TABLES)),

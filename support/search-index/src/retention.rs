@@ -6,6 +6,7 @@
 //! continues after the gap, so that searches work, and fills it from the archive separately.
 
 use crate::error::ActivityError;
+use crate::event::IndexEvent;
 use crate::index::{Cursor, Index, clear, index_page};
 use crate::schema::REQUEST_TABLES;
 use crate::totals::DAY_MS;
@@ -13,6 +14,7 @@ use crate::{coverage, outflow};
 use rusqlite::{Connection, params};
 use std::ops::Range;
 use tally_domain::UnixMillis;
+use tally_events::Kind;
 use tally_events::{IndexPage, Unread};
 
 /// Requests that are deleted in one transaction, which takes tens of milliseconds.
@@ -82,6 +84,7 @@ impl Index {
                 let sql = "UPDATE gap SET next = ?2, hash = ?3 WHERE end_leaf = ?1";
                 transaction.execute(sql, params![end, next.cast_signed(), last_hash])?;
                 transaction.execute("DELETE FROM gap WHERE end_leaf = ?1 AND next >= end_leaf", [end])?;
+                transaction.execute("DELETE FROM early_outcome WHERE NOT EXISTS (SELECT 1 FROM gap)", [])?;
                 coverage::narrow_downtimes(&transaction, next..i64::MAX.cast_unsigned())?;
             }
         }
@@ -144,4 +147,33 @@ pub(crate) fn delete_request(c: &Connection, seq: i64) -> rusqlite::Result<()> {
         c.prepare_cached(&format!("DELETE FROM {table} WHERE seq = ?1"))?.execute([seq])?;
     }
     Ok(())
+}
+
+/// Keeps an outcome whose request may be in a gap. Stored entries are indexed before archived ones.
+pub(crate) fn keep_outcome(c: &Connection, event: &IndexEvent) -> Result<(), ActivityError> {
+    let sql = "INSERT OR IGNORE INTO early_outcome SELECT ?1, ?2, ?3, ?4, ?5 WHERE EXISTS (SELECT 1 FROM gap)";
+    let [leaf, time] = [event.entry, event.time.0].map(u64::cast_signed);
+    let row = params![event.text("tenant"), event.text("request"), leaf, time, event.data.to_string()];
+    c.prepare_cached(sql)?.execute(row)?;
+    Ok(())
+}
+
+/// Removes and returns the outcomes that were kept for this event's request, oldest first.
+pub(crate) fn take_outcomes(c: &Connection, event: &IndexEvent) -> rusqlite::Result<Vec<IndexEvent>> {
+    let read = |row: &rusqlite::Row<'_>| {
+        let (leaf, time, data): (i64, i64, String) = row.try_into()?;
+        Ok(IndexEvent {
+            kind: Kind::Reported,
+            entry: leaf.cast_unsigned(),
+            time: UnixMillis(time.cast_unsigned()),
+            data: serde_json::from_str(&data).unwrap_or_default(),
+            reason: String::new(),
+        })
+    };
+    let mut take =
+        c.prepare_cached("DELETE FROM early_outcome WHERE (tenant, id) = (?1, ?2) RETURNING leaf, time, data")?;
+    let mut outcomes: Vec<_> =
+        take.query_map([event.text("tenant"), event.text("request")], read)?.collect::<Result<_, _>>()?;
+    outcomes.sort_by_key(|outcome| outcome.entry);
+    Ok(outcomes)
 }

@@ -111,6 +111,9 @@ pub(crate) const SCHEMA: &str = "
         PRIMARY KEY (per_key, time, tenant, key, groups, flow, asset, state)
     ) STRICT, WITHOUT ROWID;
 
+    CREATE TABLE early_outcome (
+        tenant TEXT, id TEXT, leaf INTEGER, time INTEGER NOT NULL, data TEXT NOT NULL, PRIMARY KEY (tenant, id, leaf)
+    ) STRICT, WITHOUT ROWID;
     CREATE TABLE spend (
         seq INTEGER PRIMARY KEY, slot TEXT NOT NULL, standing TEXT NOT NULL, time INTEGER NOT NULL, tenant TEXT NOT NULL,
         key TEXT NOT NULL, groups TEXT NOT NULL, chain TEXT NOT NULL, totals TEXT NOT NULL, state TEXT NOT NULL,
@@ -142,11 +145,12 @@ pub(crate) const SCHEMA: &str = "
     END;";
 
 /// Every ordinary table. Those that triggers maintain come first, so that emptying the others has nothing to update.
-pub(crate) const TABLES: [&str; 20] = [
+pub(crate) const TABLES: [&str; 21] = [
     "class",
     "forward_total",
     "position",
     "gap",
+    "early_outcome",
     "log_mark",
     "start",
     "pruned_day",

@@ -14,7 +14,7 @@ use crate::particulars::Total;
 use rusqlite::{Connection, OptionalExtension as _, params};
 
 /// The length of a day. The `time` of a total is the start of its day in UTC.
-pub(crate) const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
+pub const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 
 /// Whether rows are added to a total or taken out of it.
 #[derive(Clone, Copy)]

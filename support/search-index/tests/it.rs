@@ -256,6 +256,20 @@ fn reports_stay_the_same_for_every_scope_when_requests_become_daily_totals() {
 }
 
 #[test]
+fn an_outcome_counts_although_it_is_indexed_before_its_archived_signature() {
+    let Fixture(_folder, mut index) = fixture();
+    let event = |kind, entry| {
+        let id = RequestId([9; 16]).to_string();
+        let data = json!({ "tenant": "acme", "key": "late", "request": id, "progress": "failed", "at": "1" });
+        let details = RequestDetails { payouts: vec![payout("5", VENDOR, "")], ..RequestDetails::default() };
+        (IndexEvent { kind, entry, time: UnixMillis(DAY_MS), data, reason: String::new() }, details)
+    };
+    index.set_first_stored(20, UnixMillis(DAY_MS)).unwrap();
+    index.insert_synthetic_events([event(Kind::Reported, 21), event(Kind::Signed, 19)].into_iter()).unwrap();
+    assert_eq!(found(&index, &Scope::All, json!({ "key": "late", "state": "unpaid" })), [9]);
+}
+
+#[test]
 fn damaged_index_file_is_recreated() {
     let Fixture(folder, index) = fixture();
     drop(index);

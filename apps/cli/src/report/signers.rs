@@ -90,12 +90,16 @@ impl Export<'_> {
             }
         }
 
-        if merge.lacks_replacement() {
-            let later = period.end.plus(MARGIN_MS)..now().plus(MARGIN_MS);
-            for (name, node) in read {
-                if let Err(error) = self.add_window(&mut merge, &node, out, Window::Later, &later).await {
-                    out.note(&format!("cannot read the later payments of {name}: {error:#}"));
-                    sources.insert(name, Source::Unread);
+        let later = period.end.plus(MARGIN_MS)..now().plus(MARGIN_MS);
+        let earlier = UnixMillis(0)..period.start.minus(MARGIN_MS);
+        for (window, times) in [(Window::Later, later), (Window::Earlier, earlier)] {
+            if !merge.lacks_replacement() {
+                break;
+            }
+            for (name, node) in &read {
+                if let Err(error) = self.add_window(&mut merge, node, out, window, &times).await {
+                    out.note(&format!("cannot search the log of {name} for replacements: {error:#}"));
+                    sources.insert(name.clone(), Source::Unread);
                 }
             }
         }

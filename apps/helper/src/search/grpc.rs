@@ -10,7 +10,7 @@ use tally_channel::{Handlers, Proto};
 use tally_domain::{Refusal, RequestId, UnixMillis};
 use tally_events::RequestKind;
 use tally_proto::v1;
-use tally_search_index::{Coverage, Entry, Filter, KeyRows, Language, Payment, Period, Scope};
+use tally_search_index::{Coverage, DAY_MS, Entry, Filter, KeyRows, Language, Payment, Period, Scope};
 
 /// Maximum number of payments shown per request in a list. An export includes all of them.
 const PAYMENTS_LISTED: u32 = 10;
@@ -82,7 +82,9 @@ async fn get_report(search: Arc<Search>, call: GetReport) -> Result<Proto<v1::Ge
     let period = Period { since: UnixMillis(params.since_ms), until };
     let report = super::report(&search, checkpoint, scope(tenants), period, language(&params.language)?, KeyRows::All);
     let QueryResult { found, unindexed_entries: behind_leaves, complete_since_ms, coverage } = report.await?;
-    let coverage = Some(coverage.within(Some(period.since.0), Some(period.until.0)).into());
+    // A report on the day on which retention begins covers that whole day.
+    let day = period.since.0 - period.since.0 % DAY_MS;
+    let coverage = Some(coverage.within(Some(day), Some(period.until.0)).into());
     let mut response = v1::GetReportResponse { behind_leaves, complete_since_ms, coverage, ..Default::default() };
     if let Some(mut report) = found {
         if !sees_shared_limits {

@@ -271,17 +271,21 @@ fn sum_screen(index: &Index, (since, until): (u64, u64)) -> [u64; 2] {
 
 fn merged(history: &History, (since, until): (u64, u64), language: Language) -> tally_search_index::Merged {
     let mut merge = Merge::new(language);
-    let windows =
-        [(Window::Before, (0, since)), (Window::Within, (since, until)), (Window::After, (until, until + QUARTER_MS))];
-    for node in &history.nodes {
-        for (window, times) in windows {
-            export(&node.index, times, language).iter().for_each(|part| merge.add(window, part).unwrap());
-        }
+    let add = |merge: &mut Merge, window, times| {
+        let parts = history.nodes.iter().flat_map(|node| export(&node.index, times, language));
+        parts.for_each(|part| merge.add(window, &part).unwrap());
+    };
+    // The margins are short, so that many replacements lie outside them.
+    let [start, end] = [since - QUARTER_MS / 2, until + QUARTER_MS / 2];
+    for (window, times) in
+        [(Window::Before, (start, since)), (Window::Within, (since, until)), (Window::After, (until, end))]
+    {
+        add(&mut merge, window, times);
     }
-    if merge.lacks_replacement() {
-        let later =
-            history.nodes.iter().flat_map(|node| export(&node.index, (until + QUARTER_MS, 99 * DAY_MS), language));
-        later.for_each(|part| merge.add(Window::Later, &part).unwrap());
+    for (window, times) in [(Window::Later, (end, 99 * DAY_MS)), (Window::Earlier, (0, start))] {
+        if merge.lacks_replacement() {
+            add(&mut merge, window, times);
+        }
     }
     merge.finish((1..=NODES).map(|n| (format!("node-{n}"), Source::Whole)).collect())
 }

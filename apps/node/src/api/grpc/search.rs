@@ -26,6 +26,9 @@ const DETAILS_WAIT: Duration = Duration::from_millis(750);
 /// Larger details are left out, so that they cannot make a list unreadable. Ten payments and a note take far less.
 const DETAILS_MAX_BYTES: usize = 16 * 1024;
 
+/// Likewise for the gaps of the log. The helper names at most 1,000 downtimes, of 16 bytes each.
+const COVERAGE_MAX_BYTES: usize = 32 * 1024;
+
 /// Passes on only the errors of a search, because clients act on others, for example by calling another address.
 async fn ask<C: Call>(node: &Node, call: C) -> Result<C::Reply, Refusal> {
     node.helpers.console.call(call).await.map_err(|refusal| match (refusal.reason, refusal.exact()) {
@@ -120,7 +123,7 @@ async fn plain_list(
         Ok(result) => {
             response.behind_leaves = result.unindexed_entries;
             response.complete_since_ms = result.complete_since_ms.max(log.complete_since_ms(None));
-            response.coverage = Some(result.coverage.0);
+            response.coverage = Some(result.coverage.0).filter(|gaps| gaps.encoded_len() <= COVERAGE_MAX_BYTES);
             details.extend(result.found.into_iter().take(requests.len()).map(|one| (one.id.to_vec(), one)));
         }
         Err(refusal) => {
