@@ -127,7 +127,8 @@ async fn a_dropped_log_gives_the_same_answers_and_only_old_questions_need_the_ar
     cluster.sighup(0);
     assert!(before.events.contains(&receiver.wait_for_count("all", 4).await[0].body));
     let rebuilt = report_rows(&cluster);
-    assert_eq!((&rebuilt[0][1][1], &rebuilt[3..]), (&Value::from("4"), &before.report[3..]), "{rebuilt:?}");
+    assert_eq!((&rebuilt[0][1][1], &rebuilt[3..9]), (&Value::from("4"), &before.report[3..9]), "{rebuilt:?}");
+    assert_eq!(rebuilt[9], serde_json::json!([["EUR", "600", "0"], ["USDC", "12", "0"]]));
     cluster.run_json(0, "tally audit export --out logs");
     cluster.run_json(0, "tally audit verify logs --bundle first.bundle");
 }

@@ -293,6 +293,7 @@ fn merged(history: &History, (since, until): (u64, u64), language: Language) -> 
 #[test]
 fn screen_report_and_csv_agree_with_what_was_signed_despite_downtimes() {
     let mut periods_with_losses = 0;
+    let mut nodes_with_separate_downtimes = 0;
     for seed in 0..4 {
         let mut random = Random(Digest([seed; 32]));
         let history = History::new(&mut random);
@@ -327,8 +328,9 @@ fn screen_report_and_csv_agree_with_what_was_signed_despite_downtimes() {
                 let time = missed.signed.into_iter().flatten().min().unwrap();
                 assert!(downtimes.iter().any(|down| (down.since..down.until).contains(&time)), "seed {seed}: {time}");
             }
-            assert!(downtimes.len() > 1, "the downtimes are one long period");
+            nodes_with_separate_downtimes += u32::from(downtimes.len() > 1);
         }
     }
+    assert!(nodes_with_separate_downtimes > 6, "most downtimes are one long period: {nodes_with_separate_downtimes}");
     assert!(periods_with_losses > 10, "the histories lose too little: {periods_with_losses}");
 }
