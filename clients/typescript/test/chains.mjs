@@ -277,7 +277,16 @@ test("Solana transactions and messages are checked", async () => {
   // Version 1 has the header, an empty mask, the blockhash, the counts, the accounts, and the instruction in two parts.
   const [header, accounts, data] = [message.subarray(0, 3), message.subarray(4, 100), message.subarray(-12)];
   const [counts, instruction] = [Buffer.of(1, 3), Buffer.of(2, 2, 12, 0, 0, 1)];
-  const version1 = Buffer.concat([Buffer.of(0x81), header, Buffer.alloc(4), randomBytes(32), counts, accounts, instruction, data]);
+  const version1 = Buffer.concat([
+    Buffer.of(0x81),
+    header,
+    Buffer.alloc(4),
+    randomBytes(32),
+    counts,
+    accounts,
+    instruction,
+    data,
+  ]);
   const newest = await record("sign", sign(version1));
   assert.equal(newest.result.transactionId, base58.encode(newest.result.signedTransaction.subarray(-64)));
   await newest.rejects("another signature", ({ signedPayload }) => flip(signedPayload, signedPayload.length - 9));
