@@ -42,6 +42,7 @@ const NETWORKS: &str = r#"
 [[key]]
 name = "solana"
 network = "solana"
+rent_per_byte = 696
 sponsors = ["J2xccRtuG43drESLYznHhLhQkLTdfepcKYbiQ9BsJVaf"]
 "#;
 

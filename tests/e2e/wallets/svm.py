@@ -30,7 +30,7 @@ SPONSOR, STRANGER = Keypair.from_seed(bytes([9] * 32)), Keypair.from_seed(bytes(
 SOL = 1_000_000_000
 
 chain = LiteSVM()
-# The price of the last step of SIMD-0437, which is the default of `rent_per_byte`.
+# The price of the last step of SIMD-0437, which wallets.rs also gives the key.
 chain.set_rent(Rent(696, 1.0, 50))
 hot = Pubkey.from_string(tally("key", "address", "solana", "--chain", "solana")["address"])
 deposit = Pubkey.from_string(
