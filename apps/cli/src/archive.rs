@@ -76,7 +76,7 @@ fn describe(info: &ArchiveInfo, proposed_ms: Option<u64>) -> Vec<String> {
     if let Some(period) = info.tombstone_expiry_ms.map(format_duration) {
         let oldest = info.oldest_expirable_ms.map(|ms| format!("; the oldest is from {}", UnixMillis(ms)));
         let oldest = oldest.unwrap_or_default();
-        lines.push(field("tombstones", format!("those of card and wrap calls expire after {period}{oldest}")));
+        lines.push(field("tombstones", format!("those that can expire do so after {period}{oldest}")));
     }
     lines.extend(info.expiry_mark_ms.map(|ms| field("expiry mark", UnixMillis(ms))));
     lines.extend(info.holds.iter().map(|hold| field("held back", &hold.message)));

@@ -37,7 +37,7 @@ pub struct ArchiveInfo {
     pub holds: Vec<RetentionHold>,
     /// Problems with the archive, each with its remedy.
     pub faults: Vec<String>,
-    /// The configured period after which tombstones of card and wrap calls expire, if there is one.
+    /// The configured period after which tombstones of JWTs, card and wrap calls expire, if there is one.
     pub tombstone_expiry_ms: Option<u64>,
     /// The expiry mark: the latest `not_before` of an intent whose tombstone has expired, in Unix milliseconds.
     pub expiry_mark_ms: Option<u64>,

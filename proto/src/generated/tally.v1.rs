@@ -27,7 +27,7 @@ pub struct EnvelopeSignature {
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct IntentBody {
     /// The idempotency key: 16 bytes that cannot be guessed, such as those of a random UUID. It identifies one intent within the
-    /// tenant. That is permanent, except for card and wrap calls at a node with `tombstone_expiry`.
+    /// tenant. That is permanent, except for JWTs, card and wrap calls at a node with `tombstone_expiry`.
     #[prost(bytes = "vec", tag = "1")]
     pub request_id: ::prost::alloc::vec::Vec<u8>,
     #[prost(string, tag = "2")]
@@ -3514,7 +3514,7 @@ pub struct GetArchiveResponse {
     /// Problems with the archive, each with its remedy.
     #[prost(string, repeated, tag = "12")]
     pub faults: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The configured period after which tombstones of card and wrap calls expire, if there is one.
+    /// The configured period after which tombstones of JWTs, card and wrap calls expire, if there is one.
     #[prost(uint64, optional, tag = "13")]
     pub tombstone_expiry_ms: ::core::option::Option<u64>,
     /// The expiry mark: the latest `not_before` of an intent whose tombstone has expired, in Unix milliseconds.

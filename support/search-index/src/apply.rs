@@ -12,7 +12,7 @@ use rusqlite::types::Null;
 use rusqlite::{Connection, OptionalExtension as _, params};
 use std::collections::BTreeMap;
 use tally_domain::facts::Amount;
-use tally_domain::{ActionKind, Reason};
+use tally_domain::{ActionKind, Edition, Reason};
 use tally_events::{Kind, RequestDetails};
 use tally_policy::{Payout, lookalike_key};
 
@@ -122,7 +122,7 @@ fn find_or_insert_request(
 
 fn can_expire(c: &Connection, seq: i64) -> rusqlite::Result<bool> {
     let action: String = c.query_one("SELECT action FROM detail WHERE seq = ?1", [seq], |row| row.get(0))?;
-    Ok(ActionKind::parse(&action).is_some_and(ActionKind::tombstone_can_expire))
+    Ok(ActionKind::parse(&action).is_some_and(|action| action.tombstone_can_expire(Edition::NEWEST)))
 }
 
 fn insert_request(c: &Connection, seq: i64, event: &IndexEvent, details: &RequestDetails) -> Result<(), ActivityError> {

@@ -1,5 +1,7 @@
 //! Expired tombstones: an old intent is never carried out again, whatever happens to the clocks and the machines.
 
+mod edition_five;
+
 use super::{HOUR_MS, prepare};
 use crate::harness::cards::{CANARY, bind_card, create_domain, hybrid, reveal_params, spec};
 use crate::harness::cluster::{Cluster, tallyd};

@@ -96,7 +96,7 @@ impl Cluster {
             key: intent.key.clone(),
             action: intent.action,
             at: self.now,
-            expirable_since: intent.expirable_since(),
+            expirable_since: intent.expirable_since(verified.edition()),
         })
     }
 

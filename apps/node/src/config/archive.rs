@@ -37,8 +37,9 @@ pub struct Archive {
     /// How long archived entries also stay on the node, such as `90d`. At least `1d` in production. By default, the
     /// node drops nothing.
     pub retention: Option<Period>,
-    /// How long the node remembers the request IDs of calls that tokenize, reveal, wrap or unwrap, such as `7d`. At
-    /// least `2d`. It needs `retention` and bundle edition 4. By default, the node remembers them for ever.
+    /// How long the node remembers the request IDs of calls that tokenize, reveal, wrap or unwrap, such as `7d`. From
+    /// bundle edition 5, it also covers JWTs and lookups of card tokens. At least `2d`. It needs `retention` and bundle
+    /// edition 4. By default, the node remembers them for ever.
     pub tombstone_expiry: Option<Period>,
     /// If `true`, the node also drops entries that are within a velocity limit's window. For development only.
     #[serde(default)]

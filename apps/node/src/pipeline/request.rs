@@ -17,6 +17,7 @@ pub use offload::{is_large_row, offload, offload_for_row, offload_if};
 pub use payload::full_result;
 pub use results::store_result;
 
+use crate::clock::now;
 use crate::net::wire;
 use crate::pipeline::state::Pipeline;
 use crate::timings::timings;
@@ -25,8 +26,9 @@ use std::sync::Arc;
 use tally_audit::event::IntentSender;
 use tally_domain::dsse::Envelope;
 use tally_domain::key::{KeyRecord, KeyState};
-use tally_domain::{KeyName, NodeName, Refusal};
-use tally_ports::store::RequestRow;
+use tally_domain::time::CLOCK_TOLERANCE_MS;
+use tally_domain::{Edition, EditionRule, KeyName, NodeName, Refusal};
+use tally_ports::store::{Conflict, RequestRow};
 use tally_proto::v1;
 use tally_signer::admit::VerifiedIntent;
 use tally_signer::recovery;
@@ -68,7 +70,28 @@ fn result_in_row(
     {
         return Err(tombstone.conflict_with(verified.digest()).into());
     }
-    recovery::stored_result(row, verified)
+
+    let result = recovery::stored_result(row, verified)?;
+    if result.is_none() {
+        check_not_forgotten_under_later_edition(ctx, verified)?;
+    }
+    Ok(result)
+}
+
+/// A bundle can lower the edition after a JWT's tombstone has expired, and the store then no longer compares such an
+/// intent with the expiry mark. Only a wrong clock makes an intent up to the mark look valid, so no other answer changes.
+fn check_not_forgotten_under_later_edition(ctx: &Pipeline, verified: &VerifiedIntent) -> Result<(), Refusal> {
+    let intent = verified.intent();
+    if verified.edition().has(EditionRule::MoreTombstonesExpire) || intent.expires_at.plus(CLOCK_TOLERANCE_MS) < now() {
+        return Ok(());
+    }
+
+    let since = intent.expirable_since(Edition::NEWEST);
+    let is_unchecked = since.is_some() && intent.expirable_since(verified.edition()).is_none();
+    if is_unchecked && since <= ctx.store.archive_marks()?.expiry_mark {
+        return Err(Conflict::Forgotten.into());
+    }
+    Ok(())
 }
 
 /// Asks peers for a key's record until one has it. A witness keeps records in memory only, and has none after a

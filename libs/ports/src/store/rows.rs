@@ -3,6 +3,7 @@
 //! A pending or interrupted "check" is a consistency check of a peer's messages in threshold ECDSA. A failed check can
 //! leak secret bits to that peer, so the node records each check beforehand, and counts those that a crash interrupts.
 
+use tally_domain::Edition;
 use tally_domain::digest::Digest;
 use tally_domain::ids::{Attempt, ClientId, Epoch, KeyName, NodeName, RequestId, Tenant};
 use tally_domain::intent::{Action, ActionKind};
@@ -51,10 +52,17 @@ pub struct ReserveId {
 }
 
 impl ReserveId {
-    /// Whether no tombstone in the request's category can expire. Only such a record can stand in for a peer's report
-    /// of the same ID.
+    /// Whether no tombstone in the request's category can expire, under any edition.
     pub fn is_kept_for_ever(&self) -> bool {
-        !ActionKind::of_category(self.action).tombstone_can_expire()
+        let can_expire = |action: &ActionKind| action.tombstone_can_expire(Edition::NEWEST);
+        !ActionKind::ALL.iter().filter(|action| action.category() == self.action).any(can_expire)
+    }
+
+    /// Whether this record can stand in for a peer's report that the ID belongs to the intent `reported`.
+    ///
+    /// A stored signature may be a JWT, whose record can expire. That loses nothing if the peer means the same JWT.
+    pub fn covers_report_of(&self, reported: Digest) -> bool {
+        self.is_kept_for_ever() || (self.action == Action::Sign && self.intent_digest == reported)
     }
 }
 

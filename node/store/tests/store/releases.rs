@@ -180,7 +180,7 @@ fn the_tombstone_of_a_forward_that_was_stored_as_a_reveal_never_expires() {
         Intent::read_unverified(&envelope).ok().filter(|intent| intent.action_kind() == ActionKind::Forward)
     });
     let forward = forward.unwrap();
-    assert_eq!(forward.expirable_since(), None);
+    assert_eq!(forward.expirable_since(tally_domain::Edition::NEWEST), None);
     let now = UnixMillis(2 * forward.not_before.0);
     apply_retention(&s, now);
     let tombstones = s.list_tombstones(None, 1_000).unwrap();

@@ -100,7 +100,7 @@ impl Status {
     /// Reports an expiry mark that refuses intents which are still valid. With correct clocks, it is days old.
     fn recent_mark(&self, name: &NodeName, now: UnixMillis) -> Option<Finding> {
         let mark = self.marks.expiry_mark.filter(|mark| now < mark.plus(INTENT_VALIDITY_MAX_MS))?;
-        let message = format!("{name} refuses card and wrap intents that are dated up to {mark}, its expiry mark");
+        let message = format!("{name} refuses card, wrap and JWT intents that are dated up to {mark}, its expiry mark");
         let remedy = "check the clocks; see docs/runbooks/clock-errors.md".to_owned();
         Some(Finding::warning(FindingKind::Retention, "expiry_mark", message, remedy).critical_if(true))
     }

@@ -224,9 +224,12 @@ fn write_for(
         Some(row) => (Some(row.reserved_id), Some(row.state)),
         None => (ctx.store.tombstone((tenant, &request))?.map(|tombstone| tombstone.reserved_id), None),
     };
+    let reported = Digest::from_slice(&id.intent_digest);
+    let covers_report = |own: &ReserveId| reported.map_or(own.is_kept_for_ever(), |it| own.covers_report_of(it));
+
     match state {
-        // The report keeps the tombstone of a card or wrap call with the same ID from expiring.
-        _ if own.as_ref().is_some_and(|own| !own.is_kept_for_ever()) => {}
+        // The report keeps the tombstone of another call with the same ID from expiring.
+        _ if own.as_ref().is_some_and(|own| !covers_report(own)) => {}
         None if own.is_some() => return Ok(None),
         None if !is_synced => {
             return Ok(Some(Write::ReserveId(
@@ -240,7 +243,7 @@ fn write_for(
         Some(_) => return Ok(None),
     }
     let inherited = InheritedRequest::new(tenant.clone(), request, Digest([0; 32]));
-    let inherited = InheritedRequest { intent: Digest::from_slice(&id.intent_digest), ..inherited };
+    let inherited = InheritedRequest { intent: reported, ..inherited };
     Ok(Some(Write::StateSync(StateSyncWrite::Request(inherited))))
 }
 

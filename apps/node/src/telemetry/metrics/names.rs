@@ -113,7 +113,7 @@ table! {
     LOG_STORED = gauge("tally_log_stored_entries", &[], "Audit log entries that are still on the node. With a retention, this levels off.");
     ARCHIVE_BEHIND = gauge("tally_archive_behind_entries", &[], "Audit log entries that are not in the archive yet. 0 if the node has no archive.");
     ARCHIVE_REWRITES = counter("tally_archive_rewrites_total", &[], "Times that the node found an archived segment missing or changed, and wrote it again.");
-    EXPIRY_MARK = gauge("tally_expiry_mark_timestamp_seconds", &[], "The time up to which tombstones of card and wrap calls have expired. 0 if none has.");
+    EXPIRY_MARK = gauge("tally_expiry_mark_timestamp_seconds", &[], "The time up to which tombstones have expired. 0 if none has.");
     BUNDLE = gauge("tally_bundle_version", &[], "Version of the active policy bundle.");
     BUNDLE_EXPIRY = gauge("tally_bundle_end_timestamp_seconds", &[], "Expiry time of the active policy bundle. 0 for an unsigned development bundle, which does not expire.");
     HSM_UP = gauge("tally_hsm_up", &["token"], "1 if the HSM signed successfully when it was tested.");

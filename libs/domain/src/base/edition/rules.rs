@@ -260,6 +260,8 @@ rules! {
         LargeVersionSteps,
         /// A route's parameters have more types, which cannot carry a card number.
         MoreParameterTypes,
+        /// The tombstones of JWTs, and of calls that show, list or search card tokens, can expire.
+        MoreTombstonesExpire,
         /// Payees have names only in the lists that the key's rules and limits use.
         NamesFromKeysLists,
         /// A route can declare that its processor ignores idempotency keys, and then refuses `repeats`.

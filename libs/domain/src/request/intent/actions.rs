@@ -4,6 +4,7 @@
 //! These types are not part of the SDK's frozen interface, and gain variants.
 
 use super::Action;
+use crate::base::edition::{Edition, EditionRule};
 
 /// What an action does. Limits can apply to the first three effects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -181,9 +182,14 @@ impl ActionKind {
     }
 
     /// Whether a node may forget the request's ID. A second such call neither moves money nor overwrites data.
-    pub fn tombstone_can_expire(self) -> bool {
-        self.effect() == Effect::Wraps
-            || matches!(self, Self::Tokenize | Self::TokenizeMany | Self::Reveal | Self::RevealMany)
+    pub fn tombstone_can_expire(self, edition: Edition) -> bool {
+        match self {
+            Self::Tokenize | Self::TokenizeMany | Self::Reveal | Self::RevealMany => true,
+            Self::ShowToken | Self::ListTokens | Self::SearchToken | Self::SignJwt => {
+                edition.has(EditionRule::MoreTombstonesExpire)
+            }
+            _ => self.effect() == Effect::Wraps,
+        }
     }
 
     /// Whether the action can be pending approval, and its client can cancel it, under the newest bundle edition.

@@ -6,7 +6,8 @@
 //! This module is that encoding, which can carry any name. [`ActionKind`] lists the actions that exist.
 
 use super::{Action, ActionKind, ContentKind, Intent, decode_canonical};
-use crate::base::time::UnixMillis;
+use crate::base::edition::Edition;
+use crate::base::time::{APPROVED_INTENT_VALIDITY_MAX_MS, UnixMillis};
 use crate::request::reason::Refusal;
 use prost::Message as _;
 use tally_formats::ExactContent;
@@ -74,11 +75,16 @@ impl Intent {
         self.exact().map_or_else(|| self.action.as_str().into(), |exact| exact.action)
     }
 
-    /// `not_before`, if the request's tombstone can expire. That of an exact action never can, whatever its category,
-    /// and whether or not this version knows it.
-    pub fn expirable_since(&self) -> Option<UnixMillis> {
-        let is_plain = self.kind != ExactAction::KIND;
-        (is_plain && ActionKind::of_category(self.action).tombstone_can_expire()).then_some(self.not_before)
+    /// `not_before`, if the request's tombstone can expire under this edition. The exact action decides, and not its
+    /// category. The tombstone of an action that this version does not know never expires.
+    pub fn expirable_since(&self, edition: Edition) -> Option<UnixMillis> {
+        let action = self.action_kind();
+        let is_known = self.kind != ExactAction::KIND || ActionKind::EXACT.contains(&action);
+        // With an approval window, a JWT's intent could still be valid when its tombstone expires.
+        let may_outlive_tombstone =
+            action == ActionKind::SignJwt && self.expires_at > self.not_before.plus(APPROVED_INTENT_VALIDITY_MAX_MS);
+
+        (is_known && !may_outlive_tombstone && action.tombstone_can_expire(edition)).then_some(self.not_before)
     }
 
     /// The content that was given to [`ExactAction::encode`].

@@ -1,6 +1,7 @@
 //! Tests of the codec.
 
 use super::*;
+use crate::Edition;
 use crate::crypto::dsse::SigningKey;
 
 fn sample() -> Intent {
@@ -183,18 +184,33 @@ fn an_exact_action_is_read_only_under_its_own_name_and_category() {
 }
 
 #[test]
-fn only_plain_card_and_wrap_calls_can_expire() {
-    let names = ["generate_data_key", "wrap", "unwrap", "rewrap", "tokenize", "reveal", "tokenize_many", "reveal_many"];
-    for action in ActionKind::ALL {
-        let intent = match ActionKind::EXACT.contains(action) {
-            true => with_exact_action(action.to_exact(), b"abc"),
-            false => Intent { action: action.category(), ..sample() },
-        };
-        let can_expire = names.contains(&action.as_str());
-        assert_eq!(action.tombstone_can_expire(), can_expire, "{action:?}");
-        assert_eq!(intent.expirable_since(), can_expire.then_some(intent.not_before), "{action:?}");
-        assert_eq!(with_exact_action(ExactAction::new("later", action.category()), b"").expirable_since(), None);
+fn the_exact_action_and_the_edition_decide_whether_a_tombstone_can_expire() {
+    let four = ["generate_data_key", "wrap", "unwrap", "rewrap", "tokenize", "reveal", "tokenize_many", "reveal_many"];
+    let five = [&four[..], &["show_token", "list_tokens", "search_token", "sign_jwt"]].concat();
+    for (edition, names) in [(Edition::Four, &four[..]), (Edition::Five, &five[..])] {
+        for action in ActionKind::ALL {
+            let intent = match ActionKind::EXACT.contains(action) {
+                true => with_exact_action(action.to_exact(), b"abc"),
+                false => Intent { action: action.category(), ..sample() },
+            };
+            let can_expire = names.contains(&action.as_str());
+            assert_eq!(action.tombstone_can_expire(edition), can_expire, "{action:?}");
+            assert_eq!(intent.expirable_since(edition), can_expire.then_some(intent.not_before), "{action:?}");
+
+            for name in ["later", action.category().as_str()] {
+                let unknown = with_exact_action(ExactAction::new(name, action.category()), b"");
+                assert_eq!(unknown.expirable_since(edition), None, "{name}");
+            }
+        }
     }
+}
+
+#[test]
+fn the_tombstone_of_a_jwt_stays_if_its_intent_is_valid_for_more_than_a_day() {
+    let jwt = with_exact_action(ExactAction::SIGN_JWT, b"abc");
+    let valid_for = |ms| Intent { expires_at: jwt.not_before.plus(ms), ..jwt.clone() };
+    assert_eq!(valid_for(86_400_000).expirable_since(Edition::Five), Some(jwt.not_before));
+    assert_eq!(valid_for(86_400_001).expirable_since(Edition::Five), None);
 }
 
 /// Stored rows and cancellations have only the category, so the decisions about them must suit its exact actions too.

@@ -122,9 +122,9 @@ exact_reasons! {
     REQUEST_UNKNOWN = Participants, "It is unknown whether the request exists, because some nodes did not answer. It \
          may have been carried out. Ask again when those nodes are back.";
     /// The intent is no later than the node's expiry mark, and the node has no record of its ID.
-    REQUEST_FORGOTTEN = AlreadySigned, "The call may have been carried out: the node no longer keeps the IDs of card \
-         and wrap calls of this age. Sign a new intent only if doing it twice is harmless. If this intent is new, \
-         check the clocks.";
+    REQUEST_FORGOTTEN = AlreadySigned, "The call may have been carried out: the node no longer keeps the IDs of such \
+         calls of this age. Sign a new intent only if doing it twice is harmless. If this intent is new, check the \
+         clocks.";
 }
 
 impl ExactReason {

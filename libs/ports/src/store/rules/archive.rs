@@ -82,9 +82,9 @@ pub fn edits<'a>(tables: &dyn Tables, write: &'a ArchiveWrite) -> Edits<'a> {
 pub fn tombstone_for(row: &ShrinkCandidate, cutoff: Cutoff) -> Option<Tombstone> {
     let is_archived = row.first_entry.max(row.result_entry).unwrap_or(0) < cutoff.before_entry;
     // A released partial signature without a result is in doubt: a peer may still need it to complete the signature.
-    // A card or wrap call only stores its limit's certificate there, and cannot take effect without a result.
-    let is_card_or_wrap = row.reserved_id.action == Action::Reveal || row.reserved_id.expirable_since.is_some();
-    let is_in_doubt = row.released && !is_card_or_wrap;
+    // A home node's own work only stores its limit's certificate there, and cannot take effect without a result.
+    let is_home_work = row.reserved_id.action == Action::Reveal || row.reserved_id.expirable_since.is_some();
+    let is_in_doubt = row.released && !is_home_work;
     let is_dead = !is_in_doubt && row.updated_at.plus(UNFINISHED_KEPT_MS) < cutoff.now;
     let is_finished = match row.outcome {
         TombstoneOutcome::Completed => is_routine(row.reserved_id.action),
@@ -135,16 +135,24 @@ fn inherit(tables: &dyn Tables, reported: &Tombstone) -> Edits<'static> {
     };
     if let Some(own) = tables.shrink_candidate(request)? {
         // A result already binds the ID, and one peer's word must not end a request that approvers are reading.
-        if (own.outcome == TombstoneOutcome::Completed || own.pending) && own.reserved_id.is_kept_for_ever() {
+        let is_settled = own.outcome == TombstoneOutcome::Completed || own.pending;
+        if is_settled && own.reserved_id.covers_report_of(id.intent_digest) {
             return unchanged();
         }
         return record_report();
     }
+
     let stored = tables.tombstone(request)?;
-    let may_expire = stored.as_ref().is_some_and(|own| !own.inherited && !own.reserved_id.is_kept_for_ever());
-    let mut edits = if may_expire { record_report()? } else { Vec::new() };
+    let stays = |stored: &Tombstone| !completed || stored.outcome == TombstoneOutcome::Completed;
+    // The report keeps an own tombstone from expiring. A rewritten one must not, because its expiry row is outdated.
+    let needs_report = stored.as_ref().filter(|own| !own.inherited).is_some_and(|own| match stays(own) {
+        true => !own.reserved_id.covers_report_of(id.intent_digest),
+        false => !own.reserved_id.is_kept_for_ever(),
+    });
+    let mut edits = if needs_report { record_report()? } else { Vec::new() };
+
     let tombstone = match stored {
-        Some(stored) if !completed || stored.outcome == TombstoneOutcome::Completed => return Ok(edits),
+        Some(stored) if stays(&stored) => return Ok(edits),
         Some(own) if !own.inherited => Tombstone { outcome: TombstoneOutcome::Unknown, ..own },
         Some(_) | None => Tombstone {
             reserved_id: ReserveId { expirable_since: None, ..id.clone() },

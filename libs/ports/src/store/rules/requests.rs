@@ -5,14 +5,17 @@
 
 use super::{Edit, Edits, Read, RequestRef, Tables, expiry, require, store_as_given, unchanged};
 use crate::store::{Conflict, RequestState, ReserveId};
+use tally_domain::Action;
 use tally_domain::time::UnixMillis;
 
 pub fn reserve<'a>(tables: &dyn Tables, id: &'a ReserveId) -> Edits<'a> {
     let request = (&id.tenant, &id.request);
     let Some(stored) = tables.request(request)? else { return expiry::admit(tables, id, Edit::Store) };
     if stored.reserved_id.intent_digest == id.intent_digest {
-        // A cancellation or a former holder names only a digest, which may be that of a forgotten call of another kind.
-        if stored.reserved_id.action != id.action {
+        // A cancellation or a former holder names only a digest, which may be that of a forgotten call. Their record has
+        // another category than that call, or that of a signature without the time that a JWT's own record has.
+        let lacks_time = id.action == Action::Sign && stored.reserved_id.expirable_since.is_none();
+        if stored.reserved_id.action != id.action || lacks_time {
             expiry::check_after_mark(tables, id)?;
         }
         return set_refusal(tables, request, &stored.state, None, id.at);

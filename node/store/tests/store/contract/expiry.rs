@@ -1,4 +1,4 @@
-//! Only the tombstones of card and wrap calls expire, and no intent is accepted again afterwards.
+//! Only the tombstones of card calls, wrap calls and JWTs expire, and no intent is accepted again afterwards.
 
 use super::engines;
 use super::retention::{apply_retention, inherit, tombstone};
@@ -18,6 +18,10 @@ fn day(n: u64) -> UnixMillis {
 fn wrap(n: u64, not_before: UnixMillis) -> ReserveId {
     let id = id_reservation(n, &not_before.0.to_be_bytes());
     ReserveId { action: Action::Wrap, expirable_since: Some(not_before), ..id }
+}
+
+fn jwt(n: u64, not_before: UnixMillis) -> ReserveId {
+    ReserveId { action: Action::Sign, ..wrap(n, not_before) }
 }
 
 /// The writes of a call that is carried out.
@@ -90,6 +94,47 @@ fn an_id_that_was_bound_without_its_intent_does_not_exempt_a_replay() {
             assert_conflicts(s, Write::ReserveId(wrap(n, day(1))), Conflict::Forgotten);
         }
     }
+}
+
+#[test]
+fn a_jwt_expires_and_a_record_without_its_intent_does_not_exempt_a_replay() {
+    for engine in engines() {
+        let s = engine.store();
+        commit(s, [call(jwt(1, day(1))), call(id_reservation(2, b"payment"))].concat()).unwrap();
+        apply_retention(s, day(1));
+        assert_commits(s, expire(day(3), 2));
+        assert_eq!((tombstone(s, 1), tombstone(s, 2).is_some()), (None, true));
+        assert_conflicts(s, Write::ReserveId(jwt(1, day(1))), Conflict::Forgotten);
+
+        assert_commits(s, Write::ReserveId(ReserveId { expirable_since: None, ..jwt(1, day(1)) }));
+        assert_conflicts(s, Write::ReserveId(jwt(1, day(1))), Conflict::Forgotten);
+    }
+}
+
+#[test]
+fn a_jwt_does_not_free_an_id_under_which_a_peer_has_signed_something_else() {
+    for engine in engines() {
+        let s = engine.store();
+        commit(s, [call(jwt(1, day(1))), call(jwt(2, day(1))), vec![inherit_tombstone(1)]].concat()).unwrap();
+        apply_retention(s, day(99));
+        commit(s, vec![inherit_tombstone(2), expire(day(99), 2)]).unwrap();
+        assert!((1..=2).all(|n| tombstone(s, n).is_some()));
+    }
+}
+
+#[test]
+fn after_a_downgrade_only_the_tombstones_that_the_last_release_compares_with_the_mark_expire() {
+    let dir = tempfile::tempdir().unwrap();
+    let s = tally_store::SqliteStore::open(&dir.path().join("node.db")).unwrap();
+    let actions = [Action::Wrap, Action::Sign, Action::SearchToken, Action::ShowToken];
+    let calls = (1..).zip(actions).flat_map(|(n, action)| call(ReserveId { action, ..wrap(n, day(1)) }));
+    commit(&s, calls.collect()).unwrap();
+    apply_retention(&s, day(1));
+
+    s.downgrade().unwrap();
+    let s = tally_store::SqliteStore::open(&dir.path().join("node.db")).unwrap();
+    assert_commits(&s, expire(day(3), 2));
+    assert_eq!([1, 2, 3, 4].map(|n| tombstone(&s, n).is_some()), [false, true, true, true]);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use crate::verify::ledger::RequestKey;
 use crate::verify::machines::MachineId;
 use crate::verify::state::{Field, Tag, codec};
 use tally_domain::time::{CLOCK_TOLERANCE_MS, TOMBSTONE_EXPIRY_MIN_MS};
-use tally_domain::{Digest, EditionRule, Intent, UnixMillis};
+use tally_domain::{Digest, Edition, EditionRule, Intent, UnixMillis};
 
 /// The intents whose ID a later intent has taken in a log. Their permits no longer count there.
 pub(super) const SUPERSEDED: Field<Digest, MachineId, ()> = Field::new(Tag::Superseded);
@@ -63,10 +63,12 @@ impl Walk<'_> {
     /// If the active bundle was not supplied, the node is trusted on its edition.
     fn new_tenure(&self, intent: &Intent) -> Tenure {
         let rules = self.state.bundles.active.and_then(|bundle| self.cx.rules(&bundle));
-        let allows_reuse = rules.is_none_or(|rules| rules.edition().has(EditionRule::TombstoneExpiry));
+        let edition = rules.map_or(Edition::NEWEST, |rules| rules.edition());
+
         // The node dates its own entries, so the time that the client has signed must be late enough too.
         let start = self.state.time.plus(CLOCK_TOLERANCE_MS).min(intent.expires_at);
-        let end = intent.expirable_since().map(|since| since.plus(TOMBSTONE_EXPIRY_MIN_MS).max(intent.expires_at));
-        Tenure { start: allows_reuse.then_some(start), end }
+        let since = intent.expirable_since(edition);
+        let end = since.map(|since| since.plus(TOMBSTONE_EXPIRY_MIN_MS).max(intent.expires_at));
+        Tenure { start: edition.has(EditionRule::TombstoneExpiry).then_some(start), end }
     }
 }

@@ -6,7 +6,7 @@ use crate::features::log::history::{LoggedDecision, RequestEntry, RequestEvent, 
 use std::collections::{BTreeSet, HashMap};
 use tally_audit::event::Verdict;
 use tally_domain::approval;
-use tally_domain::{Approval, ApproverName, Digest, Reason, Refusal, RequestId, Tenant, UnixMillis};
+use tally_domain::{Approval, ApproverName, Digest, Edition, Reason, Refusal, RequestId, Tenant, UnixMillis};
 use tally_policy::DecisionKind;
 
 /// A policy decision, in the form in which a replay compares the logged decision with the draft's.
@@ -91,7 +91,8 @@ impl Timeline {
         if is_decided_by_rule || self.decision_index.is_none() {
             self.decision_index = Some(index);
         }
-        if is_decided_by_rule && logged.intent.as_ref().is_some_and(|intent| intent.expirable_since().is_some()) {
+        let can_expire = logged.intent.as_ref().is_some_and(|intent| intent.expirable_since(Edition::NEWEST).is_some());
+        if is_decided_by_rule && can_expire {
             self.expirable_intent = Some(logged.digest);
         }
     }
