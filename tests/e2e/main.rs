@@ -154,6 +154,7 @@ mod s3;
 mod sdk_release;
 mod searches;
 mod settlement;
+mod shared_waits;
 mod shares;
 mod signing;
 mod small_hsms;

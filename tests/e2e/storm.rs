@@ -2,6 +2,8 @@
 //! killed at random. The total signed must never exceed the limit. Afterwards, the unreserved budget must still be
 //! usable.
 
+mod home_node;
+
 use crate::harness::cluster::{Cluster, ClusterSpec, TENANT};
 use crate::harness::requests::*;
 use crate::signing::export_logs;

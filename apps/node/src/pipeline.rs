@@ -19,7 +19,7 @@ pub use verify::{Call, Request};
 use crate::net::deadline;
 use crate::state::old_state;
 use futures_util::future::OptionFuture;
-use limits::home;
+use limits::home::{self, Decided};
 use request::decisions;
 use running::UnloggedPermit;
 use std::sync::Arc;
@@ -51,7 +51,7 @@ pub enum LogPermit {
     /// In its own write batch, before the work.
     First,
     /// In the write batch that records the outcome, which saves a wait for the disk. Only for work that has no side
-    /// effects before that write. A permit with limit charges is still logged first, because other nodes vote on it.
+    /// effects before that write. A permit with limit charges is logged earlier, with this node's vote.
     WithOutcome,
     /// As `WithOutcome`, but the permit is logged even if the work fails, and is logged first if it rests on approvals.
     /// The work must use [`RunningRequest::record_result`].
@@ -181,16 +181,18 @@ async fn decide<W: Work>(
 
 /// Logs the policy decision, unless that is deferred to the final write. Then reserves budget on every matching limit.
 async fn reserve_limits<A: Operation>(
-    Request { ctx, verified, origin }: &Request,
+    request: &Request,
     permit: Permit<A>,
     log: LogPermit,
 ) -> Result<(ClearedPermit<A>, Option<UnloggedPermit>), Refusal> {
+    let Request { ctx, verified, origin } = request;
     let work = permit.work();
     let summary = permit.summary(&ctx.bundle());
     let involves_peers = !work.charges().is_empty() || !permit.approvals().is_empty();
     if involves_peers {
         ctx.check_not_follower()?;
     }
+
     let is_deferred = match log {
         LogPermit::First => false,
         LogPermit::WithOutcome => work.charges().is_empty(),
@@ -200,12 +202,9 @@ async fn reserve_limits<A: Operation>(
         let unlogged_permit = UnloggedPermit { rule: permit.rule().into(), summary };
         return Ok((permit.start_uncharged()?, Some(unlogged_permit)));
     }
-    home::log_permit(ctx, verified, origin.clone(), work, &summary).await?;
-    let clearance = match home::certify(ctx, verified, work, permit.operation().home_facts()).await {
-        Ok(clearance) => clearance,
-        Err(refusal) => return Err(home::log_refusal(ctx, verified, origin.clone(), refusal, work).await),
-    };
-    home::log_budget_available(ctx, verified, origin, work, &summary).await?;
+
+    let decided = Decided { ctx, verified, origin, work, summary: &summary };
+    let clearance = home::certify(&decided, permit.operation().home_facts()).await?;
     Ok((permit.start(clearance)?, None))
 }
 
@@ -221,7 +220,9 @@ pub async fn join<W: Work>(
 ) -> Result<ClearedPermit<W::Operation>, Refusal> {
     let Request { ctx, verified, origin } = request;
     let (permit, _) = request.or_log(admit(feature, verified.clone(), None)).await?;
-    home::log_permit(ctx, verified, origin.clone(), permit.work(), &permit.summary(&ctx.bundle())).await?;
+    Decided { ctx, verified, origin, work: permit.work(), summary: &permit.summary(&ctx.bundle()) }
+        .log_permit()
+        .await?;
     approval::store_approvals(ctx, verified, permit.approvals()).await?;
     permit.start_uncharged()
 }

@@ -28,18 +28,21 @@ pub trait LimitBuckets {
 }
 
 /// The outcome of [`reserve`].
-pub(crate) enum ReserveOutcome {
+pub enum ReserveOutcome {
     /// The reservations, if any limit applies, and the local hold on their ranges.
     Reserved(Option<Reservations>, Hold),
     /// A limit bucket is exhausted, as far as this node knows.
     Exhausted(BudgetExhausted),
-    /// Running sessions have in-memory holds on the remaining budget. It becomes free again if they fail before voting.
+    /// Other requests have in-memory holds on the remaining budget. It becomes free again if they fail before voting.
     HeldByOthers,
 }
 
-/// Reserves budget in every limit bucket that a request is charged to, and holds it until the session ends. `now` is
-/// called while the holds are locked, so that searches reach a bucket's [`FreeBudget`] in time order.
-pub(crate) fn reserve(
+/// Finds budget in every limit bucket that a request is charged to, and holds it. `now` is called while the holds are
+/// locked, so that searches reach a bucket's [`FreeBudget`] in time order.
+///
+/// # Errors
+/// Those of [`LimitBuckets`].
+pub fn reserve(
     buckets: &impl LimitBuckets,
     holds: &Arc<Holds>,
     claimant: &Claimant,
@@ -58,28 +61,15 @@ pub(crate) fn reserve(
     match (placement, refused) {
         (Some((reservations, hold)), _) => Ok(ReserveOutcome::Reserved(reservations, hold)),
         (None, Some(refusal)) => Err(refusal),
-        (None, None) => Ok(match find_budget(buckets, claimant, budget_search, now(), rng)? {
+        (None, None) => Ok(match search(buckets, claimant, budget_search, |_| Vec::new(), now(), rng)? {
             Ok(_) => ReserveOutcome::HeldByOthers,
             Err(exhausted) => ReserveOutcome::Exhausted(exhausted),
         }),
     }
 }
 
-/// Finds ranges to reserve, avoiding this node's known reservations and those that voters have reported to
-/// `budget_search`. Takes no hold.
-///
-/// # Errors
-/// [`BudgetExhausted`]; those of [`LimitBuckets`].
-pub fn find_budget(
-    buckets: &impl LimitBuckets,
-    claimant: &Claimant,
-    budget_search: &BudgetSearch,
-    now: UnixMillis,
-    rng: &mut impl Rng,
-) -> Result<Result<Option<Reservations>, BudgetExhausted>, Refusal> {
-    search(buckets, claimant, budget_search, |_| Vec::new(), now, rng)
-}
-
+/// Finds ranges to reserve, avoiding this node's known reservations, the `held` ranges, and those that voters have
+/// reported to `budget_search`.
 fn search<R: Rng>(
     buckets: &impl LimitBuckets,
     claimant: &Claimant,

@@ -2,6 +2,7 @@
 //!
 //! Any two signer sets share a node. Two requests that want the same range of a limit bucket collide on that node
 //! before anyone has voted, so neither reserves budget that it then cannot use. A hold lasts as long as its session.
+//! A home node holds its ranges only until its own vote is on disk, so that its concurrent calls share that commit.
 //!
 //! In direct signing, a leader casts an *early vote*: it votes before that shared node has seen the ranges. It does so
 //! only within its own partition of the bucket. A leader that needs ranges in another node's partition tells that node,
@@ -23,7 +24,7 @@ pub(super) const SUSPENSION_MS: u64 = 2 * tally_domain::reservation::ISSUED_AT_T
 /// The held ranges of each limit bucket, with their claimants.
 type HeldRanges = BTreeMap<BucketId, Vec<(Claimant, Interval)>>;
 
-/// All ranges held by this node's sessions. Their number is bounded by the number of sessions.
+/// All ranges held at this node. Their number is bounded by the number of sessions and calls in progress.
 #[derive(Default)]
 pub struct Holds {
     ranges: Mutex<HeldRanges>,
@@ -52,7 +53,7 @@ fn overlap(a: &Reservations, b: &Reservations) -> bool {
     })
 }
 
-/// The ranges held by one session, released on drop.
+/// The ranges held by one request, released on drop.
 pub struct Hold {
     holds: Arc<Holds>,
     claimant: Claimant,

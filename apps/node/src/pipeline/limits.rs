@@ -10,7 +10,6 @@ use crate::clock::now;
 use crate::net::links::{Patience, rpc};
 use crate::net::{large, wire};
 use crate::pipeline::state::Pipeline;
-use crate::randomness::fresh_rng;
 use crate::state::inbox::Inbound;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +23,7 @@ use tally_signer::admit::{Permit, SignRequest};
 use tally_signer::lead::{NoVote, read_vote};
 use tally_signer::member::VoteOutcome;
 use tally_signer::reservations::buckets::{self, LimitBuckets};
-use tally_signer::reservations::{BucketConflict, BudgetExhausted, BudgetSearch, FreeBudget, HomeWork};
+use tally_signer::reservations::{BucketConflict, BudgetExhausted, FreeBudget, HomeWork};
 use tokio::sync::mpsc;
 
 /// The charges of a signature on the bundle's limits.
@@ -65,19 +64,6 @@ pub fn home_bucket_name_writes(ctx: &Pipeline, work: &HomeWork) -> Vec<Write> {
 /// reports of usage omit a bucket without a name.
 fn is_in_use(ctx: &Pipeline, bucket: BucketId) -> bool {
     ctx.with_ledger(bucket, |ledger| !ledger.is_empty()).unwrap_or(false)
-}
-
-/// Finds free ranges of budget for this node's own work, from its known reservations and those that voters have
-/// reported to `search`. The ranges are not locked, because `home` runs one search at a time.
-///
-/// # Errors
-/// [`BudgetExhausted`]; `STORAGE`.
-pub fn find_budget(
-    ctx: &Pipeline,
-    claimant: &Claimant,
-    search: &BudgetSearch,
-) -> Result<Result<Option<Reservations>, BudgetExhausted>, Refusal> {
-    buckets::find_budget(ctx, claimant, search, now(), &mut fresh_rng())
 }
 
 /// Builds the denial for an exhausted limit bucket. It names the limit and the seconds until the request fits

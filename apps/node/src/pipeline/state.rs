@@ -19,6 +19,7 @@ use logged_decisions::LoggedDecisions;
 use named_buckets::NamedBuckets;
 use std::sync::Arc;
 use tally_domain::KeyName;
+use tally_signer::reservations::holds::Holds;
 
 /// The state of the requests in progress.
 pub struct Pipeline {
@@ -26,8 +27,7 @@ pub struct Pipeline {
     pub(super) approvals: Approvals,
     pub(super) contents: Contents,
     pub(super) inflight: Arc<Inflight>,
-    /// Serializes the searches for limit budget, for work that this node does alone.
-    pub(super) budget_search: tokio::sync::Mutex<()>,
+    budget_holds: Arc<Holds>,
     pub(super) named_buckets: NamedBuckets,
     pub(super) logged_decisions: LoggedDecisions,
     pub(super) last_signed: LastSigned,
@@ -43,7 +43,7 @@ impl Pipeline {
             approvals: Approvals::default(),
             contents: Contents::default(),
             inflight: Arc::default(),
-            budget_search: tokio::sync::Mutex::default(),
+            budget_holds: Arc::default(),
             named_buckets: NamedBuckets::default(),
             logged_decisions: LoggedDecisions::default(),
             last_signed: LastSigned::load(&*core.store).context("cannot read the end of the audit log")?,
@@ -63,6 +63,11 @@ impl Pipeline {
     /// Requests that are being worked on.
     pub fn inflight(&self) -> &Arc<Inflight> {
         &self.inflight
+    }
+
+    /// Limit budget that this node is about to vote for.
+    pub fn budget_holds(&self) -> &Arc<Holds> {
+        &self.budget_holds
     }
 
     /// The time at which each key last signed.

@@ -141,7 +141,7 @@ impl Host for NodeHost {
     }
 
     fn holds(&self) -> Arc<Holds> {
-        self.ctx.budget_holds.clone()
+        self.ctx.budget_holds().clone()
     }
 
     fn try_lock(&self, intent: &Intent) -> Option<InflightGuard> {

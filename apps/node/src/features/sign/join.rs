@@ -100,7 +100,7 @@ pub fn check_reservations(
     request: &v1::CheckReservationsRequest,
 ) -> Result<v1::CheckReservationsResponse, Refusal> {
     let reservations = Reservations::from_bytes(&request.claims).map_err(|_| Refusal::malformed("claims"))?;
-    Ok(v1::CheckReservationsResponse { in_use: ctx.budget_holds.suspend_early_votes(&reservations, now()) })
+    Ok(v1::CheckReservationsResponse { in_use: ctx.budget_holds().suspend_early_votes(&reservations, now()) })
 }
 
 /// Runs this node's side of a session.

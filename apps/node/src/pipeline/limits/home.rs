@@ -5,10 +5,14 @@
 //! reserve the same units. `home_facts` are the size of the wrapped data and the KEK version, which voters cannot read
 //! from the intent.
 
+mod decided;
+
+pub use decided::Decided;
+
 use crate::clock::now;
 use crate::net::wire;
 use crate::pipeline::approval;
-use crate::pipeline::limits::{self, usage, voters};
+use crate::pipeline::limits::{self, voters};
 use crate::pipeline::request::decisions;
 use crate::pipeline::state::Pipeline;
 use crate::randomness::fresh_rng;
@@ -24,22 +28,23 @@ use tally_domain::intent::Effect;
 use tally_domain::reason::Cause;
 use tally_domain::token::DomainState;
 use tally_domain::vote::VoteBody;
-use tally_domain::{Attempt, KekNumber, NodeName, Reason, Refusal, UnixMillis};
+use tally_domain::{Attempt, KekNumber, NodeName, Reason, Refusal, Reservations, UnixMillis};
 use tally_proto::v1;
 use tally_signer::admit::VerifiedIntent;
-use tally_signer::approval::unless_rejected;
 use tally_signer::card_actions::admit_as_voter;
 use tally_signer::freeze::unless_frozen;
 use tally_signer::hsm_sign::admit_hsm_sign;
+use tally_signer::reservations::buckets::{self, ReserveOutcome};
+use tally_signer::reservations::holds::Hold;
 use tally_signer::reservations::{
     BucketConflict, BudgetSearch, Clearance, HomeBallot, HomeReservation, HomeWork, Partition,
 };
 use tally_signer::size;
 use tally_signer::tokens::{self, DomainView, admit_token};
-use tally_signer::veto::while_bundle_active;
 use tally_signer::wrap::{FactsFromHome, admit_wrap_as_voter, describe};
 use tally_tokenization::actions::CardAction;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 
 /// Attempts in one call: one for each time that a request may reserve different ranges, and one more with the last
 /// ranges.
@@ -48,31 +53,43 @@ const TRIES_MAX: u32 = 4;
 /// Pause after a collision, in which the other requests can finish.
 const PAUSE_MS: std::ops::Range<u64> = 20..160;
 
-/// Obtains clearance from every limit that applies to this node's next operation. Returns immediately if none applies.
-/// The clearance is for immediate use, so do any slow work first. Before voters are asked, the request ID must be
-/// reserved for the intent and the permit must be logged.
+/// How long a call waits while others hold the last units of a limit. They do so for about two commits.
+const HOLDS_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// How often such a call looks again. The search reads only memory.
+const HOLDS_POLL: Duration = Duration::from_millis(10);
+
+/// Logs the permit, and obtains clearance from every limit that applies to this node's next operation. The clearance is
+/// for immediate use, so do any slow work first.
 ///
 /// # Errors
 /// `VELOCITY_LIMIT`, naming the limit, when the budget is exhausted; `VOTERS` when too few nodes are reachable;
-/// `CONTENTION` when other requests won every attempt; or a voter's reason for refusing.
-pub async fn certify(
-    ctx: &Arc<Pipeline>,
-    verified: &VerifiedIntent,
-    work: &HomeWork,
-    home_facts: Option<FactsFromHome>,
-) -> Result<Clearance, Refusal> {
-    if let Some(clearance) = work.uncharged() {
-        return Ok(clearance);
-    }
+/// `CONTENTION` when other requests won every attempt; a voter's reason for refusing; or as [`Decided::log_permit`].
+pub async fn certify(decided: &Decided<'_>, home_facts: Option<FactsFromHome>) -> Result<Clearance, Refusal> {
+    let clearance = match decided.work.uncharged() {
+        Some(clearance) => decided.log_permit().await.map(|()| clearance)?,
+        None => match run_rounds(decided, home_facts).await {
+            Ok(clearance) => clearance,
+            Err(refusal) => return Err(decided.log_failure(refusal).await),
+        },
+    };
+    decided.log_budget_available().await?;
+    Ok(clearance)
+}
+
+/// Asks for votes until a quorum certificate is on disk, with other ranges after each collision.
+async fn run_rounds(decided: &Decided<'_>, home_facts: Option<FactsFromHome>) -> Result<Clearance, Refusal> {
+    let Decided { ctx, verified, work, .. } = *decided;
     voters::probe_missing(ctx).await;
+
     let mut budget_search = budget_search(ctx, work);
     let mut last_error = Refusal::from(Reason::Contention);
     for _ in 0..TRIES_MAX {
-        let outcome = match reserve(ctx, verified, work, &budget_search).await {
+        let outcome = match reserve(decided, &budget_search).await {
             Ok((reservation, own_vote)) => {
                 collect_votes(ctx, verified, reservation, own_vote, work.approvals(), home_facts).await?
             }
-            // Another request on this node has reserved the same ranges first, or a heartbeat is on its way.
+            // This node has just voted for another's reservation of the same ranges, or a heartbeat is on its way.
             Err(refusal) if matches!(refusal.reason, Reason::Contention | Reason::Voters) => VoteRound::Retry(refusal),
             Err(refusal) => return Err(refusal),
         };
@@ -81,6 +98,7 @@ pub async fn certify(
             VoteRound::Conflict(conflicts) => budget_search.note_conflicts(&conflicts),
             VoteRound::Retry(refusal) => last_error = refusal,
         }
+
         let pause = fresh_rng().random_range(PAUSE_MS);
         tokio::time::sleep(Duration::from_millis(pause)).await;
     }
@@ -97,55 +115,6 @@ fn budget_search(ctx: &Pipeline, work: &HomeWork) -> BudgetSearch {
     BudgetSearch::new(work.charges()).starting_in(Partition { index: number, count: node_count })
 }
 
-/// Logs the denial if a limit is exhausted or the key is frozen or retired. Other reasons for missing votes are
-/// transient and do not count as decisions.
-pub async fn log_refusal(
-    ctx: &Arc<Pipeline>,
-    verified: &VerifiedIntent,
-    origin: IntentSender,
-    refusal: Refusal,
-    work: &HomeWork,
-) -> Refusal {
-    match refusal.reason {
-        Reason::VelocityLimit => {
-            let buckets = usage::after_own_refusal(ctx, &work.claimant(), work.charges(), &refusal);
-            decisions::log_refusal_with_usage(ctx, verified, origin, refusal, buckets).await
-        }
-        Reason::Frozen | Reason::KeyRetired => decisions::log_refusal(ctx, verified, origin, refusal).await,
-        _ => refusal,
-    }
-}
-
-/// Logs that the request is permitted and how much of its limits is used, before voters are asked.
-///
-/// # Errors
-/// As [`decisions::log_permit_with_usage`].
-pub async fn log_permit(
-    ctx: &Arc<Pipeline>,
-    verified: &VerifiedIntent,
-    origin: IntentSender,
-    work: &HomeWork,
-    summary: &str,
-) -> Result<(), Refusal> {
-    let usage = || usage::current(ctx, &work.claimant(), work.charges());
-    decisions::log_permit_with_usage(ctx, verified, origin, &work.task().rule, summary, Vec::new(), usage).await
-}
-
-/// Logs that the limits have budget again, if the request's last audit log entry says that they had none.
-///
-/// # Errors
-/// `STORAGE`.
-pub async fn log_budget_available(
-    ctx: &Arc<Pipeline>,
-    verified: &VerifiedIntent,
-    origin: &IntentSender,
-    work: &HomeWork,
-    summary: &str,
-) -> Result<(), Refusal> {
-    let usage = || usage::current(ctx, &work.claimant(), work.charges());
-    decisions::log_budget_available(ctx, verified, origin, &work.task().rule, || summary.to_owned(), usage).await
-}
-
 /// How a round of votes ended.
 enum VoteRound {
     /// A quorum certificate was formed and is on disk.
@@ -156,31 +125,44 @@ enum VoteRound {
     Retry(Refusal),
 }
 
-/// Finds free budget and votes to reserve it. A node runs one search at a time, so that its own requests do not
-/// collide.
+/// Finds free budget and votes to reserve it.
 async fn reserve(
-    ctx: &Arc<Pipeline>,
-    verified: &VerifiedIntent,
-    work: &HomeWork,
+    decided: &Decided<'_>,
     budget_search: &BudgetSearch,
 ) -> Result<(HomeReservation, SignedMessage), Refusal> {
-    let _search_guard = ctx.budget_search.lock().await;
-    let claimant = work.claimant();
-    let ranges = match limits::find_budget(ctx, &claimant, budget_search)? {
-        Ok(ranges) => ranges.ok_or(Reason::Bug)?,
-        Err(exhausted) => return Err(limits::refuse_exhausted(ctx, &claimant, work.charges(), exhausted)?),
-    };
+    let Decided { ctx, work, .. } = *decided;
+
+    // The hold keeps this node's other calls off these ranges until the vote is in the ledger that they search. The
+    // limit does not depend on it: the store refuses a vote for ranges that are taken (invariant 19).
+    let (ranges, _hold) = hold_budget(ctx, work, budget_search).await?;
     limits::find_conflicts(ctx, work, &ranges)?;
+
+    // A vote uses up budget, so cast none that cannot become a certificate.
     voters::check_quorum_reachable(ctx)?;
     check_peer_clock_known(ctx)?;
-    let attempts = ctx.store.attempts(&work.task().tenant, &claimant.request)?;
+
+    let attempts = ctx.store.attempts(&work.task().tenant, &work.task().request_id)?;
     let attempt = Attempt(attempts.iter().map(|row| row.attempt.0).max().unwrap_or(0).saturating_add(1));
     let reservation = work.reserve(attempt, ranges, now())?;
-    let (vote, mut batch) = reservation.vote(&ctx.boot, now());
-    batch.writes.extend(limits::home_bucket_name_writes(ctx, work));
-    let batch = while_bundle_active(batch, reservation.body().bundle);
-    commit(ctx, unless_frozen(batch, &verified.intent().key)).await?;
+    let vote = decided.vote(&reservation).await?;
     Ok((reservation, vote))
+}
+
+/// Finds free ranges and holds them. If other calls hold the rest of a budget, waits to see whether they use it.
+async fn hold_budget(ctx: &Pipeline, work: &HomeWork, search: &BudgetSearch) -> Result<(Reservations, Hold), Refusal> {
+    let claimant = work.claimant();
+    let give_up_at = Instant::now() + HOLDS_WAIT_MAX;
+    loop {
+        let outcome = buckets::reserve(ctx, ctx.budget_holds(), &claimant, search, now, &mut fresh_rng())?;
+        match outcome {
+            ReserveOutcome::Reserved(ranges, hold) => return Ok((ranges.ok_or(Reason::Bug)?, hold)),
+            ReserveOutcome::Exhausted(exhausted) => {
+                return Err(limits::refuse_exhausted(ctx, &claimant, work.charges(), exhausted)?);
+            }
+            ReserveOutcome::HeldByOthers if Instant::now() >= give_up_at => return Err(Reason::Contention.into()),
+            ReserveOutcome::HeldByOthers => tokio::time::sleep(HOLDS_POLL).await,
+        }
+    }
 }
 
 /// A home node votes before it asks any peer, so only a heartbeat can show that its clock is not ahead.
@@ -317,17 +299,24 @@ pub async fn vote(
         Ok(admitted) => admitted,
         Err(refusal) => return Err(decisions::log_refusal(ctx, verified, origin, refusal).await),
     };
+
     let ranges = reservation.body().reservations.as_ref().ok_or(Reason::Bug)?;
     let conflicts = limits::find_conflicts(ctx, &work, ranges)?;
     if !conflicts.is_empty() {
         return Ok(v1::VoteResponse { vote: None, in_the_way: limits::conflicts_to_proto(&conflicts), leaf: None });
     }
-    log_permit(ctx, verified, origin, &work, &summary).await?;
-    approval::store_approvals(ctx, verified, work.approvals()).await?;
-    let (vote, mut batch) = reservation.vote(&ctx.boot, now());
-    batch.writes.extend(limits::home_bucket_name_writes(ctx, &work));
-    let batch = while_bundle_active(batch, reservation.body().bundle);
-    commit(ctx, unless_rejected(unless_frozen(batch, &verified.intent().key), verified.intent())).await?;
+
+    let decided = Decided { ctx, verified, origin: &origin, work: &work, summary: &summary };
+    if !work.approvals().is_empty() {
+        // The store accepts approvals only for a known request, and this one may be new to this node.
+        decided.log_permit().await?;
+        approval::store_approvals(ctx, verified, work.approvals()).await?;
+    }
+    let vote = match decided.vote(&reservation).await {
+        Ok(vote) => vote,
+        // The log has every decision, even if the store refuses the vote.
+        Err(refusal) => return decided.log_permit().await.and(Err(refusal)),
+    };
     let vote = Some(wire::signed_message_to_proto(&vote));
     Ok(v1::VoteResponse { vote, in_the_way: Vec::new(), leaf: None })
 }

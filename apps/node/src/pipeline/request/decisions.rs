@@ -76,25 +76,6 @@ pub async fn refuse_unverified(
     }
 }
 
-/// Logs a permit and reserves the request ID for this intent. `extra_writes` holds other writes that must be durable
-/// before the work begins, and goes into the same write batch. `limits` returns the usage of the request's limits, for
-/// the log.
-///
-/// # Errors
-/// `REQUEST_ID_CONFLICT` when the id names another intent; `STORAGE`.
-pub async fn log_permit_with_usage(
-    ctx: &Arc<Pipeline>,
-    verified: &VerifiedIntent,
-    from: IntentSender,
-    rule: &str,
-    summary: &str,
-    extra_writes: Vec<Write>,
-    limits: impl FnOnce() -> Vec<BucketSnapshot>,
-) -> Result<(), Refusal> {
-    let batch = permit_batch(ctx, verified, from.clone(), rule, summary, extra_writes, limits);
-    commit_permit(ctx, verified, from, rule, batch).await
-}
-
 /// Commits a write batch that contains a [`permit_batch`]. Logs the conflict if the store rejects it.
 ///
 /// # Errors
@@ -116,9 +97,10 @@ pub async fn commit_permit(
     }
 }
 
-/// Builds the write batch of [`log_permit_with_usage`], for a caller that extends it and commits it with
-/// [`commit_permit`]. The store accepts it only while the deciding bundle is active. A permit that is already in the
-/// log is not logged again.
+/// Builds the write batch that logs a permit and reserves the request ID for this intent. The store accepts it only
+/// while the deciding bundle is active. A permit that is already in the log is not logged again.
+///
+/// `extra_writes` must be durable before the work begins too. `limits` returns the usage of the request's limits.
 pub fn permit_batch(
     ctx: &Pipeline,
     verified: &VerifiedIntent,
@@ -137,7 +119,7 @@ pub fn permit_batch(
 }
 
 /// Remembers that a permit is in the log.
-fn note_permit(ctx: &Pipeline, verified: &VerifiedIntent, rule: &str) {
+pub fn note_permit(ctx: &Pipeline, verified: &VerifiedIntent, rule: &str) {
     let permit = Decision::new(verified, Ok(rule));
     if ctx.logged_decisions.is_new(verified, &permit) {
         ctx.logged_decisions.record(verified, permit);
@@ -330,7 +312,7 @@ pub fn reserve_id(verified: &VerifiedIntent) -> Write {
         key: intent.key.clone(),
         action: intent.action,
         at: now(),
-        expirable_since: intent.expirable_since(),
+        expirable_since: intent.expirable_since(verified.edition()),
     })
 }
 
