@@ -7,7 +7,7 @@
 
 mod session;
 
-pub use crate::presign_pool::{Pool, PoolLevel, PoolScope, RefillSlot};
+pub use crate::presign_pool::{KEPT_READY, Pool, PoolLevel, PoolScope, RefillSlot};
 pub use session::{PresignInputs, PresignSession};
 
 use crate::checks;

@@ -40,6 +40,9 @@ fn low_water_quarters(scheme: Scheme) -> usize {
 /// A refill is urgent while a key has fewer presignatures than this, which one wave of callers can use up.
 const URGENT_BELOW: usize = 32;
 
+/// The presignatures of a key that is kept ready: one for a request, and one for a second during the refill.
+pub const KEPT_READY: usize = 2;
+
 /// How long a leader may use a presignature, and how far back it counts demand. Restoring a memory snapshot would reuse
 /// one-time material, so the lifetime is as short as the cost of regeneration allows (S-3.2).
 fn lifetime_ms(scheme: Scheme) -> u64 {
@@ -100,6 +103,8 @@ pub struct Pool {
     /// Presignatures that have left the pool for an attempt, and wait for its leader's second call.
     pub(crate) waiting: crate::direct::WaitingAttempts,
     per_key_max: usize,
+    /// The keys that have presignatures even without demand.
+    kept_ready: BTreeSet<KeyName>,
     state: Mutex<State>,
 }
 
@@ -131,6 +136,16 @@ impl ScopeQueue {
 
     fn oldest(&self) -> Option<UnixMillis> {
         self.items.front().map(|(created, _)| *created)
+    }
+
+    /// The number of presignatures in the first half of their lifetime.
+    fn count_fresh(&self, now: UnixMillis) -> usize {
+        self.items.iter().rev().take_while(|(created, _)| is_within(*created, now, self.ttl_ms / 2)).count()
+    }
+
+    /// When the newest presignature expires.
+    fn empty_at(&self) -> Option<UnixMillis> {
+        self.items.back().map(|(created, _)| created.plus(self.ttl_ms))
     }
 }
 
@@ -171,7 +186,13 @@ impl Pool {
     /// Creates an empty pool for node `me`, with a target of at most `per_key_max` per key. With 0, the node generates
     /// no presignatures, for itself or for peers.
     pub fn new(me: NodeName, per_key_max: usize) -> Self {
-        Self { me, waiting: Default::default(), per_key_max, state: Mutex::default() }
+        Self { me, waiting: Default::default(), per_key_max, kept_ready: BTreeSet::new(), state: Mutex::default() }
+    }
+
+    /// Sets the keys that have [`KEPT_READY`] presignatures even without demand.
+    #[must_use]
+    pub fn keeping_ready(self, keys: &BTreeSet<KeyName>) -> Self {
+        Self { kept_ready: keys.clone(), ..self }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -206,12 +227,35 @@ impl Pool {
         levels.into_iter().filter_map(shortfall).collect()
     }
 
+    /// Returns the keys that are kept ready and need presignatures, each with its shortfall, the most urgent first.
+    ///
+    /// A presignature counts only in the first half of its lifetime, so that its successor arrives before it expires.
+    pub fn ready_shortfalls(&self, now: UnixMillis) -> Vec<(KeyName, usize)> {
+        let state = self.state();
+        let mut short = Vec::new();
+        for key in &self.kept_ready {
+            let own = || state.queues.get(key).into_iter().flatten().filter(|queue| queue.scope.leader == self.me);
+            let fresh: usize = own().map(|queue| queue.count_fresh(now).min(KEPT_READY)).sum();
+            let empty_at = own().filter_map(ScopeQueue::empty_at).max();
+            if fresh < KEPT_READY {
+                short.push((empty_at, key.clone(), KEPT_READY - fresh));
+            }
+        }
+
+        short.sort();
+        short.into_iter().map(|(_, key, count)| (key, count)).collect()
+    }
+
     /// Returns the presignature counts of each key.
     pub fn levels(&self) -> BTreeMap<KeyName, PoolLevel> {
         let state = self.state();
         let mut levels = BTreeMap::<KeyName, PoolLevel>::new();
         for (key, demand) in &state.demand {
             levels.entry(key.clone()).or_default().target = demand.times.len();
+        }
+        for key in &self.kept_ready {
+            let level = levels.entry(key.clone()).or_default();
+            level.target = level.target.max(KEPT_READY);
         }
         for ScopeQueue { scope, items, .. } in state.queues.values().flatten() {
             let level = levels.entry(scope.key.clone()).or_default();

@@ -3,6 +3,7 @@
 
 use crate::freezes::{freeze, key_scope, unfreeze};
 use crate::harness::cluster::Cluster;
+use crate::harness::processor::append;
 use crate::harness::requests::*;
 use crate::harness::telemetry;
 use crate::harness::wait::wait_until;
@@ -122,6 +123,28 @@ async fn pool_fills_on_demand_and_is_emptied_by_new_shares_a_freeze_or_a_ban() {
     wait_pool_filled(&cluster, "hot").await;
     assert_eq!(recover_public_key(&sign(&first, pay(11, 1)).await.unwrap()), hot);
     verify_logs(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn keys_that_are_kept_ready_have_presignatures_without_demand_and_renew_them() {
+    let cluster = Cluster::prepare(3);
+    cluster.enable_presignatures();
+    append(&cluster.nodes[0].dir.join("node.toml"), "[signing]\nkeep_ready = [\"hot\", \"fast\", \"mistyped\"]\n");
+    let cluster = cluster.started().await;
+    let client = cluster.at(0);
+    let hot = create_hot(&client).await;
+    create_fast(&client).await;
+    assert!(cluster.log_of(0).contains("holds no share; check the name key=mistyped"));
+
+    wait_until("the pool is full", async || pool(&cluster, "hot").await == (2, 2)).await;
+    assert_eq!(pool_of(&cluster, 1, "hot").await, (0, 0), "the setting is each node's own");
+    assert_eq!(recover_public_key(&sign(&client, pay(0, 1)).await.unwrap()), hot);
+    assert_eq!((stage_count(&cluster, "direct").await, stage_count(&cluster, "offline").await), (1, 0));
+    wait_until("the pool is full again", async || pool(&cluster, "hot").await == (2, 2)).await;
+
+    wait_until("successors arrive before the expiry", async || pool(&cluster, "fast").await.0 > 2).await;
+    freeze(&client, &key_scope("fast")).await.unwrap();
+    wait_until("a frozen key has no presignatures", async || pool(&cluster, "fast").await.0 == 0).await;
 }
 
 /// Checks that the nodes return the same signature, whichever node has crashed meanwhile.

@@ -6,6 +6,7 @@ pub mod archive;
 mod console;
 mod credentials;
 pub(crate) mod file;
+pub mod load;
 mod origin;
 mod parse_error;
 mod policy;
@@ -19,6 +20,7 @@ mod tpm;
 
 pub use archive::Archive;
 pub use console::Console;
+pub use load::Load;
 pub use origin::Domain;
 pub use policy::Policy;
 pub use processor::{AuthMethod, Processor};
@@ -92,6 +94,9 @@ pub struct Config {
     /// Presignature settings.
     #[serde(default)]
     pub signing: Signing,
+    /// How much work the node takes on at once.
+    #[serde(default)]
+    pub load: Load,
     /// The format and level of the diagnostic log.
     #[serde(default)]
     pub log: Log,
@@ -494,7 +499,7 @@ impl Config {
         let store = config.store.as_ref().map_or(Ok(()), |store| store.check(config.listen));
         let archive = config.archive.as_ref().map_or(Ok(()), |archive| archive.check(config.mode));
         let checked = config.hsm.check().and(rpc).and(console).and(store).and(archive).and(sink::check(&config.sinks));
-        let checked = checked.and(processor::check(&config.processors));
+        let checked = checked.and(processor::check(&config.processors)).and(config.signing.check());
         checked.with_context(|| format!("the configuration {} is not valid", file.display()))?;
         Ok(Self { file: absolute, ..config })
     }

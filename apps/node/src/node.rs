@@ -87,7 +87,7 @@ impl Node {
         earlier_starts: Vec<Start>,
     ) -> anyhow::Result<Self> {
         let core = Core::load(store.clone(), parts)?;
-        let load = Arc::new(Load::new(core.metrics.clone()));
+        let load = Arc::new(Load::new(core.metrics.clone(), core.config.load.slots));
         let pipeline = Pipeline::load(&core)?;
         let bans = Arc::new(Bans::load(&core)?);
         let backup = BackupContext::new(&core, backups);

@@ -67,6 +67,30 @@ fn hsm_worker_count_must_be_between_1_and_64() {
 }
 
 #[test]
+fn slots_are_a_multiple_of_the_default() {
+    let slots = |table: &str| load("", &format!("pin_fd = 7\n{table}")).map(|config| config.load.slots.count());
+    assert_eq!(slots(""), Ok(32));
+    assert_eq!(slots("[load]\nslots = 128"), Ok(128));
+    for bad in [-32, 0, 33, 160] {
+        let message = slots(&format!("[load]\nslots = {bad}")).unwrap_err();
+        assert!(message.contains("must be 32, 64, 96 or 128"), "{message}");
+    }
+}
+
+#[test]
+fn at_most_sixteen_keys_are_kept_ready_and_only_with_a_pool() {
+    let keep_ready = |count: usize, presignatures: u16| {
+        let keys = Vec::from_iter((0..count).map(|n| format!("key-{n}")));
+        let table = format!("pin_fd = 7\n[signing]\npresignatures = {presignatures}\nkeep_ready = {keys:?}");
+        load("", &table).map(|config| config.signing.keep_ready.len())
+    };
+    assert!(load("", "pin_fd = 7").unwrap().signing.keep_ready.is_empty());
+    assert_eq!((keep_ready(16, 2), keep_ready(0, 0)), (Ok(16), Ok(0)));
+    assert!(keep_ready(17, 2).unwrap_err().contains("at most 16"));
+    assert!(keep_ready(1, 1).unwrap_err().contains("`presignatures` of at least 2"));
+}
+
+#[test]
 fn a_standby_has_paths_and_a_pin_of_its_own() {
     let config = load("", &format!("pin_file = \"p1\"\n[hsm.standby]\n{HSM_FIELDS}pin_file = \"p2\"")).unwrap();
     let standby = config.hsm.standby.as_ref().unwrap();

@@ -22,6 +22,7 @@ use crate::features::hsm_backup::HsmBackupContext;
 use crate::features::log::{LogContext, public};
 use crate::features::vault::state::LoadedDomain;
 use crate::features::vault::{self, VaultContext};
+use crate::net::load;
 use crate::pipeline::state::Pipeline;
 use crate::pipeline::{self, ActionLock, Admitted, Call, LogPermit, NO_TIMEOUT, RunningRequest, Work};
 use crate::state::{extends, restore_fence};
@@ -42,17 +43,15 @@ use tally_signer::request::ClearedPermit;
 use tally_tokenization::actions::{ForwardCall, values_commitment};
 use tokio::sync::Semaphore;
 
-/// The number of forwards that may be deciding, collecting votes or decrypting at once. Forwards take none of the
-/// node's work slots, so this keeps a burst of them from crowding out signatures at the HSM, the disk and the peers. A
-/// forward that waits for its processor does not count.
-const PREPARING_MAX: usize = 8;
-
 /// The state and handles for forwards.
 pub struct ForwardContext {
     pipeline: Arc<Pipeline>,
     vault: Arc<VaultContext>,
     hsm_backup: Arc<HsmBackupContext>,
     log: Arc<LogContext>,
+    /// Bounds the forwards that are deciding, collecting votes or decrypting, to as many as one client has slots.
+    /// Forwards take no slots, so a burst of them could otherwise crowd out signatures at the HSM, the disk and the
+    /// peers. A forward that waits for its processor does not count.
     preparing: Semaphore,
 }
 
@@ -70,7 +69,7 @@ impl ForwardContext {
             vault: vault.clone(),
             hsm_backup: hsm_backup.clone(),
             log: log.clone(),
-            preparing: Semaphore::new(PREPARING_MAX),
+            preparing: Semaphore::new(load::share_of_one_client(pipeline.config.load.slots.count())),
         })
     }
 

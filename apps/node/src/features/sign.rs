@@ -35,7 +35,6 @@ use tally_domain::{ClientId, Refusal};
 use tally_signer::admit::VerifiedIntent;
 use tally_signer::lead;
 use tally_signer::presign::Pool;
-use tally_signer::reservations::holds::Holds;
 use tally_signer::size;
 use time_limit::LongRequests;
 
@@ -52,8 +51,6 @@ pub struct SignContext {
     presignatures: Arc<Pool>,
     refill_waiters: RefillWaiters,
     checks: OtChecks,
-    /// Limit budget that this node's sessions are about to vote for.
-    budget_holds: Arc<Holds>,
     long_requests: LongRequests,
     /// Held while the large requests that are pending approval are reviewed.
     large_review: Arc<tokio::sync::Mutex<()>>,
@@ -72,6 +69,9 @@ impl SignContext {
         heartbeat: &Arc<HeartbeatContext>,
         load: Arc<Load>,
     ) -> anyhow::Result<Arc<Self>> {
+        let signing = &pipeline.config.signing;
+        let pool = Pool::new(pipeline.name().clone(), signing.presignatures.into()).keeping_ready(&signing.keep_ready);
+
         Ok(Arc::new(Self {
             pipeline: pipeline.clone(),
             bans: bans.clone(),
@@ -81,13 +81,9 @@ impl SignContext {
             heartbeat: heartbeat.clone(),
             load,
             sessions: Arc::default(),
-            presignatures: Arc::new(Pool::new(
-                pipeline.config.name.clone(),
-                pipeline.config.signing.presignatures.into(),
-            )),
+            presignatures: Arc::new(pool),
             refill_waiters: RefillWaiters::new(std::thread::available_parallelism().map_or(1, usize::from)),
             checks: OtChecks::load(&*pipeline.store, &pipeline.keys)?,
-            budget_holds: Arc::default(),
             long_requests: LongRequests::default(),
             large_review: Arc::default(),
         }))

@@ -9,6 +9,9 @@
 mod adaptive_limit;
 mod slots;
 
+pub use slots::share_of_one_client;
+
+use crate::config::load::{self as config, SLOTS_FACTOR_MAX};
 use crate::net::caller::Caller;
 use crate::net::cpu_burst::BurstTiming;
 use crate::net::wire::reply;
@@ -29,15 +32,11 @@ use tonic::body::Body;
 use tower::{Layer, Service};
 
 /// Maximum concurrent sessions, of about 200 KiB each. With 2-of-3 keys, a node joins about as many as it leads.
-pub const SESSIONS_MAX: usize = 2 * WORK_MAX * DISTANCE_FACTOR_MAX;
+pub const SESSIONS_MAX: usize = 2 * WORK_MAX * SLOTS_FACTOR_MAX;
 
 /// Each further round-trip time of this length between the nodes adds `WORK_MAX` slots. A call that waits for the
 /// network holds its slot without using a processor.
 const ROUND_TRIP_PER_FACTOR: Duration = Duration::from_millis(25);
-
-/// The largest factor by which distance multiplies the slots. It allows one client 300 signatures a second at 150 ms,
-/// and bounds the effect of peers that answer slowly on purpose.
-const DISTANCE_FACTOR_MAX: usize = 4;
 
 /// Maximum client requests that wait for a slot.
 const QUEUE_MAX: usize = 256;
@@ -46,7 +45,7 @@ const QUEUE_MAX: usize = 256;
 const CALLS_PER_CLIENT_MAX: usize = (WORK_MAX + QUEUE_MAX) / 2;
 
 /// Maximum concurrent calls per peer. It allows a proposal, a vote, a round and the result for each request it leads.
-const CALLS_PER_PEER_MAX: usize = 4 * WORK_MAX * DISTANCE_FACTOR_MAX;
+const CALLS_PER_PEER_MAX: usize = 4 * WORK_MAX * SLOTS_FACTOR_MAX;
 
 /// The gRPC path of the unary signing call.
 const SIGN_PATH: &str = "/tally.v1.SigningService/Sign";
@@ -132,8 +131,9 @@ impl Drop for CounterGuard {
 
 impl Load {
     /// Starts without calls.
-    pub fn new(metrics: Arc<Metrics>) -> Self {
-        Self { metrics, callers: Mutex::default(), work: Arc::default(), queued: Arc::default() }
+    pub fn new(metrics: Arc<Metrics>, slots: config::Slots) -> Self {
+        let work = Arc::new(Slots::new(slots.factor()));
+        Self { metrics, callers: Mutex::default(), work, queued: Arc::default() }
     }
 
     /// Returns the number of calls that are running or queued, and the number that are queued.
@@ -151,12 +151,17 @@ impl Load {
     /// Scales the concurrency limit to the round-trip time between this node and its peers.
     pub fn set_round_trip(&self, round_trip: Duration) {
         let steps = usize::try_from(round_trip.as_millis() / ROUND_TRIP_PER_FACTOR.as_millis()).unwrap_or(usize::MAX);
-        self.work.set_distance_factor(1 + steps.min(DISTANCE_FACTOR_MAX - 1));
+        self.work.set_distance_factor(1 + steps.min(SLOTS_FACTOR_MAX - 1));
     }
 
     /// Returns the factor by which distance multiplies the concurrency limit. It is 1 within a region.
     pub fn distance_factor(&self) -> usize {
         self.work.distance_factor()
+    }
+
+    /// Returns the factor by which distance or the setting multiplies the concurrency limit, whichever is larger.
+    pub fn factor(&self) -> usize {
+        self.work.factor()
     }
 
     /// Returns the current concurrency limit, which depends on the node's load.
@@ -306,7 +311,7 @@ mod tests {
     use tokio::task::JoinSet;
 
     fn load() -> Arc<Load> {
-        Arc::new(Load::new(Arc::default()))
+        Arc::new(Load::new(Arc::default(), config::Slots::default()))
     }
 
     /// Lets all tasks run until they block.

@@ -21,7 +21,7 @@ use tonic::{Status, Streaming};
 use tonic_types::StatusExt as _;
 use tracing::{Instrument as _, field};
 
-/// Maximum concurrent intents per stream between near nodes. It is half of a node's concurrency limit, so that a batch
+/// Maximum concurrent intents per stream with the default slots. It is half of a node's concurrency limit, so that a batch
 /// leaves capacity for other callers.
 const CONCURRENT_MAX: usize = 16;
 
@@ -59,7 +59,7 @@ pub fn sign_stream(node: Arc<Node>, caller: Caller, mut intents: Streaming<v1::B
         let mut next = 0_u64;
         let mut reading = true;
         loop {
-            let concurrent_max = CONCURRENT_MAX * node.load.distance_factor();
+            let concurrent_max = CONCURRENT_MAX * node.load.factor();
             tokio::select! {
                 () = &mut stop, if reading => reading = false,
                 read = intents.message(), if reading && work.len() < concurrent_max => match read {

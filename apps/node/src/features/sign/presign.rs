@@ -36,6 +36,8 @@ const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maintains the pool until the node stops. No peer can delay the sweep.
 pub async fn maintain(ctx: Arc<SignContext>) {
+    warn_of_unknown_keys(&ctx);
+
     let host = NodeHost::new(&ctx);
     let sweeping = async {
         loop {
@@ -46,6 +48,14 @@ pub async fn maintain(ctx: Arc<SignContext>) {
         }
     };
     tokio::join!(sweeping, fill(&ctx, &host));
+}
+
+/// A mistyped name in `keep_ready` would otherwise have no visible effect. It is no error: the key may be created later.
+fn warn_of_unknown_keys(ctx: &SignContext) {
+    let holds_share = |key: &KeyName| ctx.keys.get(key).is_some_and(|entry| entry.record.party(ctx.name()).is_some());
+    for key in ctx.config.signing.keep_ready.iter().filter(|key| !holds_share(key)) {
+        tracing::warn!(%key, "[signing] `keep_ready` names a key of which this node holds no share; check the name");
+    }
 }
 
 /// Passes the measured distances to the pool and to admission control.
@@ -69,33 +79,64 @@ pub(super) async fn wait_if_busy(ctx: &SignContext, key: &KeyName) {
     }
 }
 
+/// How a refill ended.
+enum Refill {
+    /// The key cannot sign now, or too few of its holders can be asked.
+    Skipped,
+    Failed,
+    /// This many presignatures were made.
+    Made(usize),
+}
+
 /// Refills the pool, one session at a time and round-robin over the keys.
 async fn fill(ctx: &SignContext, host: &NodeHost) {
     let mut backoffs = HashMap::new();
-    let mut peers = Vec::new();
-    let mut reorder_at = Instant::now();
+    let mut order = PeerOrder { peers: Vec::new(), expires_at: Instant::now() };
     loop {
         let next_round = tokio::time::Instant::now() + REFILL_EVERY;
-        let shortfalls =
-            if ctx.check_can_participate().is_ok() { ctx.presignatures.shortfalls(now()) } else { Vec::new() };
-        backoffs.retain(|(key, _), _| shortfalls.iter().any(|(short_key, _)| short_key == key));
+        let can_participate = ctx.check_can_participate().is_ok();
+        let shortfalls = if can_participate { ctx.presignatures.shortfalls(now()) } else { Vec::new() };
+        backoffs.retain(|(key, _), _| {
+            ctx.config.signing.keep_ready.contains(key) || shortfalls.iter().any(|(short_key, _)| short_key == key)
+        });
+
         let mut is_behind = false;
         for (key, count) in shortfalls {
-            if Instant::now() >= reorder_at {
-                peers = ctx.peers.by_reachability();
-                reorder_at = Instant::now() + PEER_ORDER_LIFETIME;
+            let outcome = refill(ctx, host, &key, count, order.peers(ctx), &mut backoffs).await;
+            is_behind |= matches!(outcome, Refill::Made(made) if made < count);
+        }
+        if is_behind {
+            continue;
+        }
+
+        // Keys without demand get one session in a round, so that new demand never waits behind all of them.
+        let unready = if can_participate { ctx.presignatures.ready_shortfalls(now()) } else { Vec::new() };
+        for (key, count) in unready {
+            if !matches!(refill(ctx, host, &key, count, order.peers(ctx), &mut backoffs).await, Refill::Skipped) {
+                break;
             }
-            let generated = refill(ctx, host, &key, count, peers.clone(), &mut backoffs).await;
-            is_behind |= generated.is_some_and(|generated| generated < count);
         }
-        if !is_behind {
-            tokio::time::sleep_until(next_round).await;
-        }
+        tokio::time::sleep_until(next_round).await;
     }
 }
 
-/// Makes up to `count` presignatures with the first eligible `peers`, and returns the number on success. After a
-/// failure, the session's peers are skipped for a backoff period.
+/// The peers in the order in which refills ask them.
+struct PeerOrder {
+    peers: Vec<NodeName>,
+    expires_at: Instant,
+}
+
+impl PeerOrder {
+    fn peers(&mut self, ctx: &SignContext) -> Vec<NodeName> {
+        if Instant::now() >= self.expires_at {
+            *self = Self { peers: ctx.peers.by_reachability(), expires_at: Instant::now() + PEER_ORDER_LIFETIME };
+        }
+        self.peers.clone()
+    }
+}
+
+/// Makes up to `count` presignatures with the first eligible `peers`. After a failure, the session's peers are skipped
+/// for a backoff period.
 async fn refill(
     ctx: &SignContext,
     host: &NodeHost,
@@ -103,15 +144,19 @@ async fn refill(
     count: usize,
     mut peers: Vec<NodeName>,
     backoffs: &mut HashMap<(KeyName, NodeName), Backoff>,
-) -> Option<usize> {
-    let record = presign::signing_key(host, key).ok()?;
+) -> Refill {
+    // A witness, or a signer that a reshare has left out, can know a key without holding a share.
+    let Some(record) = presign::signing_key(host, key).ok().filter(|record| record.party(ctx.name()).is_some()) else {
+        return Refill::Skipped;
+    };
     peers.retain(|peer| {
         // Nodes of version 0.1 lack the call.
         let is_supported = EditionRule::Presignatures.is_supported_at(ctx.peers.status(peer).edition);
         let is_due = backoffs.get(&(key.clone(), peer.clone())).is_none_or(|backoff| backoff.is_due(Instant::now()));
         is_supported && is_due && presign::can_request(host, &record, peer)
     });
-    let peers = peers.get(..usize::from(record.threshold.t()) - 1)?;
+    let Some(peers) = peers.get(..usize::from(record.threshold.t()) - 1) else { return Refill::Skipped };
+
     let engine = ctx.bundle().ecdsa_engine().for_scheme(record.scheme);
     // An ECDSA refill is slow with the legacy engine, and between distant nodes, because every four presignatures take
     // further round trips. It then keeps the small size of edition 2, and no request waits for it.
@@ -121,6 +166,7 @@ async fn refill(
     let _waiters = (engine.is_some() && !is_slow).then(|| ctx.refill_waiters.begin(key, count));
     let generated = tokio::time::timeout(SESSION_TIMEOUT, presign::generate(host, record, peers, count)).await;
     let generated = generated.unwrap_or(Err(Reason::Deadline.into()));
+
     for peer in peers {
         let backoff = backoffs.entry((key.clone(), peer.clone())).or_default();
         match &generated {
@@ -131,7 +177,7 @@ async fn refill(
             Err(_) => {}
         }
     }
-    generated.ok().map(|()| count)
+    generated.map_or(Refill::Failed, |()| Refill::Made(count))
 }
 
 /// Accepts a leader's presigning request, and takes part in the background.

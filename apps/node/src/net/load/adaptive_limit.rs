@@ -9,8 +9,8 @@
 use crate::net::cpu_burst::BurstTiming;
 use std::time::{Duration, Instant};
 
-/// Upper bound of the concurrency limit between near nodes. More calls would only slow each other down.
-pub const WORK_MAX: usize = 32;
+/// Upper bound of the concurrency limit, before the setting `slots` or distance multiplies it.
+pub const WORK_MAX: usize = crate::config::load::SLOTS_DEFAULT;
 
 /// Lower bound of the concurrency limit.
 const WORK_MIN: usize = 1;

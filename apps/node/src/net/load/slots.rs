@@ -20,8 +20,12 @@ const SHARED_FOR: Duration = Duration::from_secs(1);
 /// processors 90% busy.
 const SHARED_WAIT_MAX: u32 = 50;
 
+/// The slots that one client may hold, which leaves a quarter for the others.
+pub fn share_of_one_client(slots: usize) -> usize {
+    (slots * 3).div_ceil(4)
+}
+
 /// All slots of a node.
-#[derive(Default)]
 pub struct Slots(Mutex<State>);
 
 struct State {
@@ -29,6 +33,8 @@ struct State {
     limiter: AdaptiveLimit,
     /// Multiplies every limit, because calls between distant nodes spend most of their time waiting for the network.
     distance_factor: usize,
+    /// Multiplies every limit instead, if it is larger. The operator sets it for a large machine or a slow disk.
+    configured_factor: usize,
     last: Option<LastRequest>,
     /// The node counts as shared until this time, because more than one client has called recently.
     shared_until: Option<Instant>,
@@ -71,6 +77,20 @@ impl Drop for WorkSlot {
 }
 
 impl Slots {
+    /// `configured_factor` must be at least 1.
+    pub fn new(configured_factor: usize) -> Self {
+        Self(Mutex::new(State {
+            limiter: AdaptiveLimit::new(SHARED_WAIT_MAX),
+            distance_factor: 1,
+            configured_factor,
+            last: None,
+            shared_until: None,
+            running_calls: 0,
+            grant_count: 0,
+            clients: HashMap::new(),
+        }))
+    }
+
     /// Takes a slot if one is free now.
     pub fn try_take(self: &Arc<Self>, client: &str) -> Option<WorkSlot> {
         // If this raises the limit, the new slots go to clients that wait already.
@@ -91,7 +111,7 @@ impl Slots {
     /// Notes how long a session's CPU burst took.
     pub fn record_cpu_burst(self: &Arc<Self>, timing: BurstTiming) {
         self.change(|state| {
-            state.limiter.record_burst(timing, state.running_calls / state.distance_factor, Instant::now());
+            state.limiter.record_burst(timing, state.running_calls / state.factor(), Instant::now());
         });
     }
 
@@ -103,6 +123,11 @@ impl Slots {
     /// Returns the factor by which distance multiplies the limits.
     pub fn distance_factor(&self) -> usize {
         self.state().distance_factor
+    }
+
+    /// Returns the factor that multiplies the limits.
+    pub fn factor(&self) -> usize {
+        self.state().factor()
     }
 
     /// Returns the current concurrency limit, which depends on the node's load.
@@ -137,20 +162,6 @@ impl Slots {
     }
 }
 
-impl Default for State {
-    fn default() -> Self {
-        Self {
-            limiter: AdaptiveLimit::new(SHARED_WAIT_MAX),
-            distance_factor: 1,
-            last: None,
-            shared_until: None,
-            running_calls: 0,
-            grant_count: 0,
-            clients: HashMap::new(),
-        }
-    }
-}
-
 impl State {
     /// Notes that a client asks for a slot.
     fn on_request(&mut self, client: &str, now: Instant) {
@@ -167,23 +178,23 @@ impl State {
         self.shared_until = self.shared_until.filter(|until| now < *until);
     }
 
+    /// The two factors are not multiplied, because peers accept calls only for the largest value of one.
+    fn factor(&self) -> usize {
+        self.distance_factor.max(self.configured_factor)
+    }
+
     /// Returns the concurrency limit. A sole client may use the node's full capacity, although each signature then
     /// takes longer.
     fn limit(&self) -> usize {
-        self.distance_factor * if self.shared_until.is_some() { self.limiter.limit() } else { WORK_MAX }
-    }
-
-    /// Returns the concurrency limit of one client, which leaves a quarter for the others.
-    fn limit_per_client(&self) -> usize {
-        (self.limit() * 3).div_ceil(4)
+        self.factor() * if self.shared_until.is_some() { self.limiter.limit() } else { WORK_MAX }
     }
 
     /// Whether a client may have a slot now. A client's first slot is subject only to `WORK_MAX` and not to the
     /// adaptive limit, so that busy clients do not delay it.
     fn has_capacity(&self, client: &str) -> bool {
         let client_calls = self.clients.get(client).map_or(0, |client| client.running_calls);
-        let limit = if client_calls == 0 { self.distance_factor * WORK_MAX } else { self.limit() };
-        self.running_calls < limit && client_calls < self.limit_per_client()
+        let limit = if client_calls == 0 { self.factor() * WORK_MAX } else { self.limit() };
+        self.running_calls < limit && client_calls < share_of_one_client(self.limit())
     }
 
     fn begin(&mut self, client: &str) {
@@ -235,7 +246,7 @@ mod tests {
 
     #[tokio::test]
     async fn client_with_fewest_slots_is_served_next() {
-        let slots = Arc::new(Slots::default());
+        let slots = Arc::new(Slots::new(1));
         let mut hogs: Vec<_> = (0..8).map(|_| slots.try_take("hog").expect("there is room")).collect();
         overload(&slots);
         // The honest client waits for neither the hog's running calls nor its queued ones.
@@ -256,7 +267,7 @@ mod tests {
 
     #[tokio::test]
     async fn sole_client_can_use_all_slots() {
-        let slots = Arc::new(Slots::default());
+        let slots = Arc::new(Slots::new(1));
         overload(&slots);
         let _some: Vec<_> = (0..8).map(|_| slots.try_take("one").expect("alone there is room")).collect();
         drop(slots.try_take("another"));
@@ -264,9 +275,11 @@ mod tests {
     }
 
     #[test]
-    fn slots_grow_with_the_round_trip_time_and_leave_a_quarter_for_other_clients() {
-        for (round_trip_ms, slots_of_one_client) in [(0, 24), (24, 24), (40, 48), (150, 96), (5_000, 96)] {
-            let load = crate::net::load::Load::new(Arc::default());
+    fn slots_grow_with_the_round_trip_time_or_the_setting_and_leave_a_quarter_for_other_clients() {
+        let by_distance = [(32, 0, 24), (32, 24, 24), (32, 40, 48), (32, 150, 96), (32, 5_000, 96)];
+        let by_setting = [(64, 0, 48), (128, 0, 96), (64, 40, 48), (64, 150, 96), (128, 5_000, 96)];
+        for (setting, round_trip_ms, slots_of_one_client) in by_distance.into_iter().chain(by_setting) {
+            let load = crate::net::load::Load::new(Arc::default(), i64::try_into(setting).unwrap());
             load.set_round_trip(Duration::from_millis(round_trip_ms));
             let take_all = |client| Vec::from_iter(std::iter::from_fn(|| load.work.try_take(client)));
             let first = take_all("first");
@@ -277,7 +290,7 @@ mod tests {
 
     #[tokio::test]
     async fn cancelled_waiters_neither_accumulate_nor_block_others() {
-        let slots = Arc::new(Slots::default());
+        let slots = Arc::new(Slots::new(1));
         overload(&slots);
         let one = slots.try_take("one").expect("there is room");
         drop(slots.try_take("another"));
