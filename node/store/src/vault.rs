@@ -18,12 +18,12 @@ use crate::read::number;
 use crate::sql::{all, column, damaged, first};
 use rusqlite::{Connection, Row, params};
 use tally_domain::token::{CardToken, DomainState, Fingerprint, IndexKeyNumber, Reuse, TokenDomain};
-use tally_domain::{RequestId, Subject};
+use tally_domain::{RequestId, Subject, UnixMillis};
 use tally_ports::store::StoreError;
 use tally_ports::store::rules::vault::{self as rules, RequiredDomainState};
 use tally_ports::store::tokens::{
-    DataKeyRow, DomainKekRow, DomainRow, ImportRow, IndexKeyRow, KeyToDestroy, RotationKind, RotationRow, TokenRow,
-    Vault, VaultConflict, VaultWrite,
+    DataKeyRow, DomainKekRow, DomainRow, ImportRow, IndexKeyRow, KeyToDestroy, NewToken, RotationKind, RotationRow,
+    TokenRow, Vault, VaultConflict, VaultWrite,
 };
 
 /// Applies one write.
@@ -164,6 +164,15 @@ impl Vault for SqliteStore {
         limit: u32,
     ) -> Result<Vec<CardToken>, StoreError> {
         read::tokens_of_card(&self.reader(), domain, fingerprint, subject, limit)
+    }
+
+    fn known_cards(
+        &self,
+        domain: &TokenDomain,
+        new: &[NewToken],
+        at: UnixMillis,
+    ) -> Result<Vec<(usize, CardToken)>, StoreError> {
+        self.look_up(|c| issue::known_cards(c, domain, new, at))
     }
 
     fn has_fingerprint(&self, domain: &TokenDomain, token: &CardToken) -> Result<bool, StoreError> {

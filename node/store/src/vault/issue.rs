@@ -12,6 +12,8 @@ use super::{Domain, active_domain, live_domain};
 use crate::hsm_backup::track;
 use crate::sql::{all, column, first, run};
 use rusqlite::{Connection, params};
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use tally_domain::token::{CardToken, Fingerprint, IndexKeyNumber, Reuse, StoredState, TokenDomain};
 use tally_domain::{Subject, UnixMillis};
 use tally_ports::store::StoreError;
@@ -40,6 +42,35 @@ pub fn put(c: &Connection, domain: &TokenDomain, new: &[NewToken], at: UnixMilli
         }
     }
     if conflicts.is_empty() { Ok(()) } else { Err(VaultConflict::Tokens(conflicts).into()) }
+}
+
+/// See [`Vault::known_cards`](tally_ports::store::tokens::Vault::known_cards).
+pub fn known_cards(
+    c: &Connection,
+    domain: &TokenDomain,
+    new: &[NewToken],
+    at: UnixMillis,
+) -> Result<Vec<(usize, CardToken)>, StoreError> {
+    let Domain { id, reuse, .. } = active_domain(c, domain)?;
+    let current_key = live_index_keys(c, id)?.first().copied().filter(|_| reuse != Reuse::Random);
+
+    let mut known = Vec::new();
+    let mut earlier = HashMap::new();
+    for (index, new) in new.iter().enumerate() {
+        let Some(&fingerprint) = new.fingerprints.iter().find(|(key, _)| Some(*key) == current_key) else { continue };
+        let subject = new.subject.as_ref().filter(|_| reuse == Reuse::PerSubject).map(Subject::as_str);
+        let scope = subject.map_or(Ok(Some(0)), |subject| known_subject_id(c, id, subject))?;
+        let stored = scope.map_or(Ok(None), |scope| first_token(c, id, fingerprint, scope))?;
+
+        match stored.filter(|stored| !rules::is_expired(stored.expires_at, at)) {
+            Some(stored) => known.push((index, stored.token)),
+            None => match earlier.entry((fingerprint.1.0, subject)) {
+                Entry::Vacant(first) => _ = first.insert(&new.token),
+                Entry::Occupied(first) => known.push((index, (*first.get()).clone())),
+            },
+        }
+    }
+    Ok(known)
 }
 
 fn context(c: &Connection, domain: Domain, at: UnixMillis) -> Result<IssueContext, StoreError> {
@@ -130,24 +161,37 @@ fn existing_token(
     scope: i64,
 ) -> Result<Option<CardToken>, StoreError> {
     let id = context.domain.id;
-    let sql =
-        "SELECT f.token, t.expires_at FROM fingerprint f JOIN token t ON t.domain = f.domain AND t.token = f.token
-               WHERE f.domain = ?1 AND f.index_key = ?2 AND f.fingerprint = ?3 AND f.scope = ?4 AND f.draw = 0";
-    let found = first(c, sql, params![id, key.0, fingerprint.0, scope], |row| {
-        let expires: Option<i64> = column(row, 1)?;
-        Ok((crate::read::name::<CardToken>(row, 0)?, expires.map(|e| UnixMillis(e.cast_unsigned()))))
-    })?;
-    match found {
-        Some((token, expires_at)) if rules::is_expired(expires_at, context.at) => {
+    match first_token(c, id, (key, fingerprint), scope)? {
+        Some(StoredToken { token, expires_at }) if rules::is_expired(expires_at, context.at) => {
             let sequence = next_token_sequence(c, id, (key, fingerprint), scope)?;
             let sql = "UPDATE fingerprint SET draw = ?3 WHERE domain = ?1 AND token = ?2";
             run(c, sql, params![id, token.as_str(), sequence])?;
             track::token_changed(c, id, &token)?;
             Ok(None)
         }
-        Some((token, _)) => Ok(Some(token)),
-        None => Ok(None),
+        stored => Ok(stored.map(|stored| stored.token)),
     }
+}
+
+struct StoredToken {
+    token: CardToken,
+    expires_at: Option<UnixMillis>,
+}
+
+/// The card's token number 0 in this scope.
+fn first_token(
+    c: &Connection,
+    domain: i64,
+    (key, fingerprint): (IndexKeyNumber, Fingerprint),
+    scope: i64,
+) -> Result<Option<StoredToken>, StoreError> {
+    let sql =
+        "SELECT f.token, t.expires_at FROM fingerprint f JOIN token t ON t.domain = f.domain AND t.token = f.token
+               WHERE f.domain = ?1 AND f.index_key = ?2 AND f.fingerprint = ?3 AND f.scope = ?4 AND f.draw = 0";
+    first(c, sql, params![domain, key.0, fingerprint.0, scope], |row| {
+        let expires_at = column::<Option<i64>>(row, 1)?.map(|at| UnixMillis(at.cast_unsigned()));
+        Ok(StoredToken { token: crate::read::name(row, 0)?, expires_at })
+    })
 }
 
 fn next_token_sequence(
@@ -165,9 +209,14 @@ fn next_token_sequence(
 /// The subject's number; a new subject gets one.
 pub fn subject_id(c: &Connection, domain: i64, subject: Option<&str>) -> Result<Option<i64>, StoreError> {
     let Some(subject) = subject else { return Ok(None) };
-    let row = params![domain, subject];
-    run(c, "INSERT INTO token_subject (domain, name) VALUES (?1, ?2) ON CONFLICT DO NOTHING", row)?;
-    first(c, "SELECT id FROM token_subject WHERE domain = ?1 AND name = ?2", row, |row| column(row, 0))
+    let sql = "INSERT INTO token_subject (domain, name) VALUES (?1, ?2) ON CONFLICT DO NOTHING";
+    run(c, sql, params![domain, subject])?;
+    known_subject_id(c, domain, subject)
+}
+
+fn known_subject_id(c: &Connection, domain: i64, subject: &str) -> Result<Option<i64>, StoreError> {
+    let sql = "SELECT id FROM token_subject WHERE domain = ?1 AND name = ?2";
+    first(c, sql, params![domain, subject], |row| column(row, 0))
 }
 
 fn insert(

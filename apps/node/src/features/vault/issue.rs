@@ -4,6 +4,7 @@
 //! A fingerprint is a keyed hash of a card number, by which the vault recognises a card that it already has.
 
 use super::{encrypt, fingerprints};
+use crate::blocking;
 use crate::clock::now;
 use crate::features::vault::VaultContext;
 use crate::features::vault::state::{KEY_RELOADS_MAX, LoadedDomain};
@@ -192,10 +193,11 @@ impl Issuance {
         ctx: &Arc<VaultContext>,
         build_batch: impl Fn(Vec<Write>, &[IssueOutcome]) -> WriteBatch,
     ) -> Result<Vec<IssueOutcome>, Refusal> {
+        self.take_out_known_cards(ctx).await?;
+
         for _ in 0..ROUNDS_MAX {
             let outcomes = self.outcome();
-            let tokens: Vec<NewToken> = self.new_tokens.iter().map(|(_, new)| new.clone()).collect();
-            let put = VaultWrite::PutTokens { domain: self.loaded.domain.clone(), tokens, at: now() };
+            let put = VaultWrite::PutTokens { domain: self.loaded.domain.clone(), tokens: self.rows(), at: now() };
             let writes = if self.new_tokens.is_empty() { Vec::new() } else { vec![Write::Vault(put)] };
             match write(ctx, build_batch(writes, &outcomes)).await {
                 Ok(()) => return Ok(outcomes),
@@ -206,6 +208,28 @@ impl Issuance {
             }
         }
         Err(Reason::Contention.into())
+    }
+
+    /// Gives known cards their tokens before the write. The store would find them too, but would then refuse the write
+    /// batch, and repeat every other batch of its transaction.
+    async fn take_out_known_cards(&mut self, ctx: &Arc<VaultContext>) -> Result<(), Refusal> {
+        if self.loaded.checked_spec.spec().reuse == Reuse::Random || self.new_tokens.is_empty() {
+            return Ok(());
+        }
+
+        let rows = self.rows();
+        let look_up = || ctx.vaults.store.known_cards(&self.loaded.domain, &rows, now());
+        // Handing the thread over takes longer than one lookup.
+        let known = if rows.len() == 1 { look_up() } else { blocking::run(look_up) }?;
+        if known.is_empty() {
+            return Ok(());
+        }
+        let conflicts = known.into_iter().map(|(index, token)| (index, TokenConflict::Fingerprint(token)));
+        self.resolve_conflicts(ctx, conflicts.collect()).await
+    }
+
+    fn rows(&self) -> Vec<NewToken> {
+        self.new_tokens.iter().map(|(_, new)| new.clone()).collect()
     }
 
     /// The outcomes if every new token is stored.
@@ -235,18 +259,18 @@ impl Issuance {
         conflicts: Vec<(usize, TokenConflict)>,
     ) -> Result<(), Refusal> {
         let mut conflicts: HashMap<_, _> = conflicts.into_iter().collect();
-        // The store has compared each card with these earlier ones too, and has then rolled them back.
-        let mut rolled_back: HashMap<CardToken, usize> = HashMap::new();
+        // The store has compared each card with these earlier ones too, but has not stored them.
+        let mut unstored: HashMap<CardToken, usize> = HashMap::new();
         let mut to_retry = Vec::new();
         let mut keys_changed = false;
         for (index, (position, new)) in std::mem::take(&mut self.new_tokens).into_iter().enumerate() {
             let result = self.results.get_mut(position).ok_or(Reason::Bug)?;
             match conflicts.remove(&index) {
                 None => {
-                    rolled_back.insert(new.token.clone(), position);
+                    unstored.insert(new.token.clone(), position);
                     self.new_tokens.push((position, new));
                 }
-                Some(TokenConflict::Fingerprint(token)) => match rolled_back.get(&token) {
+                Some(TokenConflict::Fingerprint(token)) => match unstored.get(&token) {
                     Some(earlier) => _ = self.same_as.insert(position, *earlier),
                     None => *result = Some(IssueOutcome::Token { token, created: false }),
                 },

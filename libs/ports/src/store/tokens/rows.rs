@@ -5,7 +5,9 @@
 //! card numbers are looked up.
 
 use super::super::StoreError;
-use super::{CardFacts, DomainKekRow, ImportRow, KeyToDestroy, RotationKind, RotationRow, SealedCard, WrappedKey};
+use super::{
+    CardFacts, DomainKekRow, ImportRow, KeyToDestroy, NewToken, RotationKind, RotationRow, SealedCard, WrappedKey,
+};
 use crate::store::hsm_backup::HsmBackupStore;
 use tally_domain::ids::{NodeName, RequestId, Subject};
 use tally_domain::time::UnixMillis;
@@ -161,6 +163,18 @@ pub trait Vault: HsmBackupStore {
         subject: Option<&Subject>,
         limit: u32,
     ) -> Result<Vec<CardToken>, StoreError>;
+
+    /// The cards among `new` that already have a token to reuse at `at`, or that repeat an earlier card of `new`. Each
+    /// comes with its index and that token. Only a hint: the write that stores the others checks them again.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    fn known_cards(
+        &self,
+        domain: &TokenDomain,
+        new: &[NewToken],
+        at: UnixMillis,
+    ) -> Result<Vec<(usize, CardToken)>, StoreError>;
 
     /// Whether a token has a fingerprint under any index key.
     ///

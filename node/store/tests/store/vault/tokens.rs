@@ -146,6 +146,43 @@ fn per_subject_reuse_gives_each_subject_its_own_card_token() {
 }
 
 #[test]
+fn known_cards_are_exactly_those_that_the_write_refuses() {
+    use rand::{RngExt as _, SeedableRng as _};
+    for reuse in [Reuse::PerDomain, Reuse::PerSubject] {
+        let (_dir, s) = store();
+        assert_commits(&s, VaultWrite::PutDomain(new_domain(reusing(), reuse)));
+        let mut rng = rand::rngs::StdRng::seed_from_u64(1);
+        let mut known_count = 0;
+
+        for first in (0..400).step_by(10) {
+            let draw = |n| {
+                let owner = ["a", "b"].get(rng.random_range(0..3)).filter(|_| reuse == Reuse::PerSubject);
+                NewToken { subject: owner.copied().map(subject), ..new_token(n, rng.random_range(0..100)) }
+            };
+            let cards: Vec<_> = (first..first + 10).map(draw).collect();
+            let known = s.known_cards(&reusing(), &cards, AT).unwrap();
+            known_count += known.len();
+
+            if !known.is_empty() {
+                let conflicts = known.iter().map(|(at, token)| (*at, TokenConflict::Fingerprint(token.clone())));
+                assert_conflicts(&s, put(&reusing(), cards.clone()), VaultConflict::Tokens(conflicts.collect()));
+            }
+            let new = cards.into_iter().enumerate().filter(|(at, _)| known.iter().all(|(index, _)| index != at));
+            assert_commits(&s, put(&reusing(), new.map(|(_, card)| card).collect()));
+        }
+        assert!(known_count > 100, "{known_count}");
+    }
+}
+
+#[test]
+fn card_with_an_expired_token_is_not_known() {
+    let (_dir, s) = with_domains();
+    assert_commits(&s, put(&reusing(), vec![NewToken { expires_at: Some(AT.plus(10)), ..new_token(1, 1) }]));
+    assert_eq!(s.known_cards(&reusing(), &[new_token(2, 1)], AT), Ok(vec![(0, token(1))]));
+    assert_eq!(s.known_cards(&reusing(), &[new_token(2, 1)], AT.plus(10)), Ok(vec![]));
+}
+
+#[test]
 fn card_has_many_tokens_when_reuse_is_off() {
     let (_dir, s) = with_domains();
     assert_commits(&s, put(&random(), (0..50).map(|n| new_token(n, 1)).collect()));
