@@ -355,8 +355,22 @@ class Hvac(TransitCase):
     def test_rules_and_limits_apply_to_each_item_of_a_batch(self) -> None:
         items = [{"input": b64(message)} for message in (MESSAGE, MESSAGE * 2, MESSAGE, MESSAGE)]
         signed = self.transit.sign_data("transit-ed25519", batch_input=items)
-        self.assertEqual(outcomes(signed), ["ok", "POLICY_DENIED", "ok", "VELOCITY_LIMIT"])
+        self.assertEqual(outcomes(signed)[:2], ["ok", "POLICY_DENIED"])
+        self.assertCountEqual(outcomes(signed)[2:], ["ok", "VELOCITY_LIMIT"])
         self.assertEqual(len(self.cluster.signatures("transit-ed25519")), 2)
+
+    def test_results_of_concurrent_batches_keep_their_order(self) -> None:
+        def round_trip(number: int) -> None:
+            transit = self.client(self.agent).secrets.transit
+            items = [{"plaintext": b64(b"%d %d" % (number, n)), "reference": str(n)} for n in range(64)]
+            sealed = transit.encrypt_data("transit-kek", batch_input=items)["data"]["batch_results"]
+            self.assertEqual([item["reference"] for item in sealed], [item["reference"] for item in items])
+            for n in range(0, len(items), 7):
+                opened = transit.decrypt_data("transit-kek", sealed[n]["ciphertext"])
+                self.assertEqual(opened["data"]["plaintext"], items[n]["plaintext"])
+
+        with ThreadPoolExecutor(4) as pool:
+            list(pool.map(round_trip, range(4)))
 
     def test_repeated_batch_continues_its_pending_requests_even_after_a_reload(self) -> None:
         agent = self.enterContext(self.new_agent('tool_wait = "10m"\n[keys.transit-approved]\ntools = true\n'))
@@ -438,10 +452,12 @@ class Versions(TransitCase):
 
         # A start asks no node. After a success, a batch has no status that makes clients repeat it.
         wrong = self.enterContext(self.new_agent("".join(agent.config.read_text().partition("[keys")[1:])))
-        items = [{"input": b64(MESSAGE), "signature": signature} for signature in (new, old, new)]
+        items = [{"input": b64(MESSAGE), "signature": signature} for signature in (new, old, *[new] * 16)]
         put = partial(wrong.call, "PUT", "/v1/transit/verify/transit-old")
         reply = put({"batch_input": items})
-        self.assertEqual((reply.status, outcomes(reply.json)), (200, ["ok", "PIN_MISMATCH", "NODES_UNAVAILABLE"]))
+        first, second, *beside_second, last = outcomes(reply.json)
+        self.assertEqual((reply.status, first, second, last), (200, "ok", "PIN_MISMATCH", "NODES_UNAVAILABLE"))
+        self.assertLessEqual(set(beside_second), {"ok", "NODES_UNAVAILABLE"})
         self.assertEqual(put({"batch_input": items[1:]}).status, 502)
 
         reload(agent, start + signing_versions({2: "transit-p256-2"}))

@@ -33,13 +33,14 @@ const PATH_PREFIXES: [&str; 3] = ["/v1/transit/", "/v1/auth/", "/v1/sys/"];
 pub(crate) struct Transit {
     certificates: keys::Certificates,
     pending: Arc<approval::PendingRequests>,
+    extra_calls: batch::ExtraCalls,
 }
 
 impl Transit {
     /// Reads the certificate files of the keys. Pending requests outlast a reload.
     pub(crate) fn new(config: &Config, previous: Option<&Self>) -> anyhow::Result<Self> {
         let pending = previous.map(|previous| previous.pending.clone()).unwrap_or_default();
-        Ok(Self { certificates: keys::read_certificates(config)?, pending })
+        Ok(Self { certificates: keys::read_certificates(config)?, pending, extra_calls: Default::default() })
     }
 
     /// The files that are read again when they change.
