@@ -221,7 +221,7 @@ pub async fn maintain(ctx: Arc<BackupContext>) {
 }
 
 fn has_backup(ctx: &BackupContext, kind: BackupKind, record: &KeyRecord) -> bool {
-    ctx.backups.find(&share::label(kind, record, ctx.name())).is_some()
+    ctx.backups.has_key_backup(kind, record, ctx.name())
 }
 
 /// Writes the missing backups of one key. A node without a share also writes the quorum certificate, which shows that

@@ -129,8 +129,9 @@ fn share_state(result: &Result<(), ShareError>) -> Option<ShareState> {
 /// A page of this node's shares, for a peer.
 pub fn page(ctx: &SharesContext, after: &str) -> v1::FetchSharesResponse {
     let list_version = ctx.list_version();
-    let rest = ctx.keys.all().into_iter().filter(|entry| entry.record.name.as_str() > after);
-    let shares = rest.take(PAGE_SIZE).map(|entry| v1::HeldShare {
+    // The cursor is empty for the first page, and otherwise a name from the previous one.
+    let keys = ctx.keys.page(KeyName::parse(after).ok().as_ref(), PAGE_SIZE);
+    let shares = keys.into_iter().map(|entry| v1::HeldShare {
         key: entry.record.name.to_string(),
         epoch: entry.record.epoch.0,
         share: ctx.health.own(&entry.record.name).map_or("", ShareState::as_str).into(),

@@ -5,7 +5,8 @@ use crate::net::wire::reply;
 use crate::telemetry::causes::tampered;
 use futures_util::future::OptionFuture;
 use parking_lot::RwLock;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
+use std::ops::Bound;
 use std::sync::Arc;
 use tally_domain::key::{KeyRecord, KeyState};
 use tally_domain::{Epoch, HsmLevel, KeyName, NodeName, Reason, Refusal, Scheme, SecretBytes};
@@ -28,7 +29,7 @@ type DecryptedShare = (Epoch, Arc<KeyShare>);
 /// All keys of this node.
 #[derive(Default)]
 pub struct Keys {
-    entries: RwLock<HashMap<KeyName, KeyEntry>>,
+    entries: RwLock<BTreeMap<KeyName, KeyEntry>>,
     /// The decrypted shares. `None` marks a retired key, whose share must not be cached again.
     shares: RwLock<HashMap<KeyName, Option<DecryptedShare>>>,
     /// The native ECDSA engine's pairings. They serve all keys, and must be renewed for a key's new shares.
@@ -120,9 +121,13 @@ impl Keys {
 
     /// All keys by name.
     pub fn all(&self) -> Vec<KeyEntry> {
-        let mut all: Vec<KeyEntry> = self.entries.read().values().cloned().collect();
-        all.sort_by(|a, b| a.record.name.cmp(&b.record.name));
-        all
+        self.entries.read().values().cloned().collect()
+    }
+
+    /// The first `count` keys whose names follow `after`.
+    pub fn page(&self, after: Option<&KeyName>, count: usize) -> Vec<KeyEntry> {
+        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+        self.entries.read().range((start, Bound::Unbounded)).take(count).map(|(_, entry)| entry.clone()).collect()
     }
 
     /// Returns this node's share of a key from the cache, or decrypts it with the HSM and checks it against the record

@@ -144,6 +144,8 @@ pub struct BackupInventory {
     pub reported: BTreeMap<BackupKind, (Vec<BackupItem>, Vec<ObsoleteBackup>)>,
     /// The peers' reports.
     pub peers: BTreeMap<NodeName, PeerBackups>,
+    /// The file name of each kind of a key's backups, with the record for which it was last computed.
+    file_names: BTreeMap<(BackupKind, KeyName), (KeyRecord, String)>,
 }
 
 /// A node's backups.
@@ -189,6 +191,21 @@ impl Backups {
     /// The backup with this label, under the present recovery key.
     pub fn find(&self, label: &Label) -> Option<StoredBackup> {
         self.file(&label.file_name(self.key_id()?))
+    }
+
+    /// Whether `node`, which must be this one, has this backup of a threshold key under the present recovery key.
+    ///
+    /// Every new key makes all nodes ask this about all keys. A file's name takes three hashes, so it is remembered.
+    pub fn has_key_backup(&self, kind: BackupKind, record: &KeyRecord, node: &NodeName) -> bool {
+        let Some(target) = self.target() else { return false };
+        let compute = || (record.clone(), share::label(kind, record, node).file_name(target.key.id()));
+
+        let BackupInventory { files, file_names, .. } = &mut *self.inventory();
+        let remembered = file_names.entry((kind, record.name.clone())).or_insert_with(compute);
+        if remembered.0 != *record {
+            *remembered = compute();
+        }
+        files.get(&remembered.1).is_some_and(|(_, stored)| stored.is_ok())
     }
 
     /// The backup in this file.
