@@ -49,7 +49,7 @@ pub enum Bench {
     Token(token::Token),
     /// Measure forwards to a test processor, for `make bench`.
     #[command(hide = true)]
-    Forward,
+    Forward(forward::Forwards),
 }
 
 /// `tally bench sign`
@@ -96,7 +96,7 @@ impl Bench {
             Self::Sign(sign) => sign.run(client).await,
             Self::Wrap(wrap) => wrap.run(client).await,
             Self::Token(token) => token.run(client).await,
-            Self::Forward => forward::measure(client).await,
+            Self::Forward(forwards) => forwards.run(client).await,
         }
     }
 }

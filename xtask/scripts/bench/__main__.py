@@ -14,8 +14,10 @@ import count
 import ecdsa_cluster
 import events
 import forward
+import keys
 import replicas
 import storage
+import waits
 import workloads
 
 SECTIONS = {
@@ -29,6 +31,7 @@ SECTIONS = {
     "audit": storage.audit,
     "archive": archive.run,
 }
+COMMANDS = {"compare": compare, "count": count, "waits": waits, "keys": keys}
 
 PACKAGES = ["tallyd", "hsmd", "tally", "tally-policy", "tally-store", "tally-search-index", "tally-chains", "tally-mpc"]
 PACKAGES += ["tally-helper", "tally-agent", "tally-risk"]
@@ -61,15 +64,14 @@ def main() -> None:
     parser.add_argument("--only", action="append", choices=names, help="measure only this section; can be repeated")
     parser.add_argument("--programs", type=Path, help="build nothing, and measure clusters of this folder's programs")
     commands = parser.add_subparsers(dest="command")
-    compare.add_arguments(commands.add_parser("compare", help=compare.__doc__))
-    count.add_arguments(commands.add_parser("count", help=count.__doc__))
+    for name, module in COMMANDS.items():
+        module.add_arguments(commands.add_parser(name, help=module.__doc__))
     arguments = parser.parse_args()
     # Leaving by an exception stops the processes that have been started.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
-    if arguments.command == "compare":
-        return compare.run(arguments)
-    if arguments.command == "count":
-        return count.run(arguments)
+    if arguments.command:
+        COMMANDS[arguments.command].run(arguments)
+        return
     selected = arguments.only or (list(SECTIONS) if arguments.programs else names)
     if arguments.programs and not set(selected) <= set(SECTIONS):
         parser.error(f"with --programs, choose from: {', '.join(SECTIONS)}")

@@ -34,10 +34,10 @@ def wait_for(description: str, condition: Callable[[], object]) -> None:
 
 
 @contextmanager
-def running(*command: str | Path, user: int | None = None) -> Iterator[int]:
+def running(*command: str | Path, user: int | None = None, environment: dict[str, str] | None = None) -> Iterator[int]:
     """Runs a program in the background, and yields its process ID."""
     quiet = subprocess.DEVNULL
-    with subprocess.Popen(command, stdout=quiet, stderr=quiet, user=user, cwd="/") as process:
+    with subprocess.Popen(command, stdout=quiet, stderr=quiet, user=user, env=environment, cwd="/") as process:
         try:
             yield process.pid
         finally:
@@ -71,7 +71,7 @@ class Measurement:
 
 def measurement(arguments: str, output: dict[str, Any]) -> Measurement:
     """Reads the output of `tally bench`, and fails if any call has failed."""
-    phases = [output[name] for name in ("revealing", "signing", "keeping", "wrapping") if name in output]
+    phases = [output[name] for name in ("revealing", "signing", "keeping", "wrapping", "forwarding") if name in output]
     if any(phase["errors"] for phase in phases) or output.get("refused"):
         raise SystemExit(f"calls of `tally bench {arguments}` failed: {output}")
     if not phases:

@@ -1,10 +1,13 @@
 //! `tally bench forward`: measures what a forward adds to a direct call of a processor, and what slow forwards cost
-//! signing. It is hidden, because it serves only `xtask/scripts/bench/forward.py`.
+//! signing. It is hidden, because it serves only `xtask/scripts/bench`.
 //!
 //! The command starts a test processor, and prints its port and CA certificate as a line of JSON. The script then adds
 //! the routes `pay` and `pay-limited` to a development cluster, starts the nodes, and closes the command's input.
+//!
+//! With `--route`, it only measures concurrent forwards, to the processor of another such command.
 
 use super::load::{Load, Measurement, run};
+use super::measure_with_baseline;
 use crate::dev::processor::{Behavior, TestProcessor, Tls};
 use anyhow::{Context as _, ensure};
 use rustls::pki_types::pem::PemObject as _;
@@ -36,20 +39,54 @@ const SLOW_RESPONSE: Duration = Duration::from_secs(2);
 /// A well-known test card.
 const CARD: &str = "4242424242424242";
 
-pub async fn measure(client: &Client) -> anyhow::Result<CommandOutput> {
-    let processor = TestProcessor::start(Tls::Modern)?;
-    Printer::new(true).json_line(&json!({ "port": processor.port, "ca": processor.ca }));
-    std::io::stdin().read_to_end(&mut Vec::new())?;
+/// `tally bench forward`
+#[derive(Debug, clap::Args)]
+pub struct Forwards {
+    /// Measure the rate of forwards on this route.
+    #[arg(long)]
+    route: Option<String>,
+    /// With --route: the duration of the measurement, in seconds.
+    #[arg(long, default_value_t = 10)]
+    seconds: u64,
+    /// With --route: the number of concurrent workers.
+    #[arg(long, default_value_t = 8)]
+    concurrency: u16,
+}
 
+impl Forwards {
+    pub async fn run(self, client: &Client) -> anyhow::Result<CommandOutput> {
+        let Some(route) = self.route else { return compare(client).await };
+        let charge = charge_new_card(client, &route).await?;
+
+        let load = Load::new(self.seconds, self.concurrency);
+        let (baseline, forwarding) = measure_with_baseline(client, load, move |client: Client, _| {
+            let charge = charge.clone();
+            async move { client.forward(&client.sign_forward(charge)?).await.map(drop) }
+        })
+        .await;
+        Ok(CommandOutput::success("", json!({ "forwarding": forwarding.to_json(), "floor": baseline.to_json() })))
+    }
+}
+
+/// Stores the test card, and returns a payment of one euro with it.
+async fn charge_new_card(client: &Client, route: &str) -> anyhow::Result<Forward> {
     let domain = KeyName::parse("cards")?;
     let details = CardDetails::new().expiry(CardExpiry::new(12, 2040)?);
     let card = BoundCard::with_details(SecretBytes::new(CARD.into()), None, details)?;
     let params = RequestParams::tokens(domain.clone(), "", Call::Tokenize { card: card.commitment() });
     let token = client.tokenize(&client.sign_intent(params)?, &card).await?.token;
+
     let amount = Currency::parse("EUR").and_then(|euro| CardAmount::new(100, euro)).context("invalid amount")?;
-    let charge = |route: &str| anyhow::Ok(Forward::new(domain.clone(), token.clone(), route.parse()?).amount(amount));
-    let free = charge("pay")?;
-    let limited = charge("pay-limited")?;
+    Ok(Forward::new(domain, token, route.parse()?).amount(amount))
+}
+
+async fn compare(client: &Client) -> anyhow::Result<CommandOutput> {
+    let processor = TestProcessor::start(Tls::Modern)?;
+    Printer::new(true).json_line(&json!({ "port": processor.port, "ca": processor.ca }));
+    std::io::stdin().read_to_end(&mut Vec::new())?;
+
+    let free = charge_new_card(client, "pay").await?;
+    let limited = charge_new_card(client, "pay-limited").await?;
     let key = KeyName::parse("fast")?;
 
     let mut runs = Vec::new();

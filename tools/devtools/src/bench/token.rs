@@ -17,6 +17,9 @@ use tally_tokenization::pan::Form;
 /// Maximum number of stream messages in flight.
 const IN_FLIGHT_MAX: usize = 4;
 
+/// How far back in a stream a repeated card lies: in an earlier message, and in the other half of its hundred cards.
+const REPEAT_DISTANCE: u64 = 1_050;
+
 /// `tally bench token`
 #[derive(Debug, clap::Args)]
 pub struct Token {
@@ -33,6 +36,9 @@ pub struct Token {
     /// With --purpose, a second stream then reveals the cards.
     #[arg(long)]
     batch: bool,
+    /// With --batch: repeat earlier cards of the stream, as this percentage of all cards.
+    #[arg(long, value_name = "PERCENT", requires = "batch", value_parser = clap::value_parser!(u64).range(0..=50))]
+    known: Option<u64>,
     /// Also measure revealing the cards, for this purpose, such as `refund`. By default, no card is revealed.
     #[arg(long, value_name = "WORD")]
     purpose: Option<String>,
@@ -97,7 +103,8 @@ impl Token {
     }
 
     async fn run_streams(self, client: &Client) -> anyhow::Result<CommandOutput> {
-        let mut next_card_index = start_index()?;
+        let first_card = start_index()?;
+        let mut sent = 0;
         let duration = Duration::from_secs(self.seconds);
         let progress = Progress::start("measuring", Some(duration));
         let call = Call::TokenizeMany { rows_max: 10_000_000, import: None };
@@ -110,12 +117,14 @@ impl Token {
         loop {
             let time_is_up = start_time.elapsed() >= duration;
             if !time_is_up && in_flight < IN_FLIGHT_MAX {
-                let rows = (0..MESSAGE_ROWS_MAX as u64).map(|index| {
-                    let number = synthetic_pan(next_card_index.wrapping_add(index));
+                let rows = (sent..sent + MESSAGE_ROWS_MAX as u64).map(|position| {
+                    let is_known = position >= REPEAT_DISTANCE && position % 100 < self.known.unwrap_or(0);
+                    let card = if is_known { position - REPEAT_DISTANCE } else { position };
+                    let number = synthetic_pan(first_card.wrapping_add(card));
                     CardRow { number, subject: None, line: 0 }
                 });
                 stream.send(rows.collect()).await?;
-                next_card_index = next_card_index.wrapping_add(MESSAGE_ROWS_MAX as u64);
+                sent += MESSAGE_ROWS_MAX as u64;
                 in_flight += 1;
                 continue;
             }
