@@ -37,6 +37,7 @@ mod cards_keys;
 mod cards_lifecycle;
 mod cards_limits;
 mod cards_migration;
+mod cards_reuse;
 mod cards_shop;
 mod ceremonies;
 mod check_config;

@@ -134,7 +134,7 @@ async fn keys_that_are_kept_ready_have_presignatures_without_demand_and_renew_th
     let client = cluster.at(0);
     let hot = create_hot(&client).await;
     create_fast(&client).await;
-    assert!(cluster.log_of(0).contains("holds no share; check the name key=mistyped"));
+    assert!(cluster.log_of(0).contains("threshold keys have presignatures key=mistyped"));
 
     wait_until("the pool is full", async || pool(&cluster, "hot").await == (2, 2)).await;
     assert_eq!(pool_of(&cluster, 1, "hot").await, (0, 0), "the setting is each node's own");

@@ -22,8 +22,8 @@ use tally_domain::{RequestId, Subject, UnixMillis};
 use tally_ports::store::StoreError;
 use tally_ports::store::rules::vault::{self as rules, RequiredDomainState};
 use tally_ports::store::tokens::{
-    DataKeyRow, DomainKekRow, DomainRow, ImportRow, IndexKeyRow, KeyToDestroy, NewToken, RotationKind, RotationRow,
-    TokenRow, Vault, VaultConflict, VaultWrite,
+    DataKeyRow, DomainKekRow, DomainRow, ImportRow, IndexKeyRow, KeyToDestroy, KnownCard, NewToken, RotationKind,
+    RotationRow, TokenRow, Vault, VaultConflict, VaultWrite,
 };
 
 /// Applies one write.
@@ -171,7 +171,7 @@ impl Vault for SqliteStore {
         domain: &TokenDomain,
         new: &[NewToken],
         at: UnixMillis,
-    ) -> Result<Vec<(usize, CardToken)>, StoreError> {
+    ) -> Result<Vec<(usize, KnownCard)>, StoreError> {
         self.look_up(|c| issue::known_cards(c, domain, new, at))
     }
 

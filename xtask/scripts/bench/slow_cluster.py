@@ -101,7 +101,8 @@ class SlowCluster(Cluster):
             text = config.read_text()
             (module,) = re.findall(r'^module = "(.*)"', text, re.MULTILINE)
             self.environment["P11FAULT_MODULE"] = module
-            config.write_text(text.replace(f'"{module}"', f'"{self.tools}/libp11fault.so"\nworkers = {HSM_WORKERS}'))
+            text = text.replace(module, f"{self.tools}/libp11fault.so")
+            config.write_text(re.sub(r"workers = \d+", f"workers = {HSM_WORKERS}", text))
 
     def move_behind_proxy(self) -> None:
         port = postgres(self.stack, len(self.configs))

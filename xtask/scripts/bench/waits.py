@@ -62,6 +62,8 @@ class Run:
         return [SlowCluster(stack, release, current, slow), SlowCluster(stack, current, current, slow, new_settings)]
 
     def rate(self, cluster: SlowCluster, workload: str, callers: int, delay_ms: int) -> float:
+        # Each HSM session looks up a key at its first use, and does so alone.
+        cluster.rate(f"{workload} --concurrency {callers} --seconds 1")
         with cluster.delayed(delay_ms):
             return cluster.rate(f"{workload} --concurrency {callers} --seconds {self.seconds}")
 

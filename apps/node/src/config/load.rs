@@ -14,7 +14,8 @@ pub const SLOTS_FACTOR_MAX: usize = 4;
 #[serde(default, deny_unknown_fields)]
 pub struct Load {
     /// The number of requests that the node works on at once: 32 (the default), 64, 96 or 128. One client can use three
-    /// quarters of them. Raise it on a machine with more than four cores, or if commits are slow.
+    /// quarters of them, so 96 callers need 128. Raise it on a machine with more than four cores, or if commits are
+    /// slow. The metric `tally_calls_limit` shows the number in use.
     pub slots: Slots,
 }
 

@@ -18,7 +18,7 @@ use tally_domain::token::{CardToken, Fingerprint, IndexKeyNumber, Reuse, StoredS
 use tally_domain::{Subject, UnixMillis};
 use tally_ports::store::StoreError;
 use tally_ports::store::rules::vault::{self as rules, CurrentDataKey};
-use tally_ports::store::tokens::{NewToken, TokenConflict, VaultConflict};
+use tally_ports::store::tokens::{KnownCard, NewToken, TokenConflict, VaultConflict};
 
 /// The domain state that new card tokens are checked against.
 struct IssueContext {
@@ -50,7 +50,7 @@ pub fn known_cards(
     domain: &TokenDomain,
     new: &[NewToken],
     at: UnixMillis,
-) -> Result<Vec<(usize, CardToken)>, StoreError> {
+) -> Result<Vec<(usize, KnownCard)>, StoreError> {
     let Domain { id, reuse, .. } = active_domain(c, domain)?;
     let current_key = live_index_keys(c, id)?.first().copied().filter(|_| reuse != Reuse::Random);
 
@@ -63,10 +63,10 @@ pub fn known_cards(
         let stored = scope.map_or(Ok(None), |scope| first_token(c, id, fingerprint, scope))?;
 
         match stored.filter(|stored| !rules::is_expired(stored.expires_at, at)) {
-            Some(stored) => known.push((index, stored.token)),
+            Some(stored) => known.push((index, KnownCard::Stored(stored.token))),
             None => match earlier.entry((fingerprint.1.0, subject)) {
-                Entry::Vacant(first) => _ = first.insert(&new.token),
-                Entry::Occupied(first) => known.push((index, (*first.get()).clone())),
+                Entry::Vacant(first) => _ = first.insert(index),
+                Entry::Occupied(first) => known.push((index, KnownCard::Repeats(*first.get()))),
             },
         }
     }

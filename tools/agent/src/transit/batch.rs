@@ -8,7 +8,6 @@ use crate::Agent;
 use crate::http::Response;
 use crate::problem::Problem;
 use ::http::StatusCode;
-use futures_util::future::OptionFuture;
 use futures_util::{StreamExt as _, stream};
 use serde_json::{Value, json};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -139,9 +138,16 @@ async fn run_items(
         outcome
     };
 
-    // The first item runs alone, so that an outage leaves only one call in doubt.
+    // The first valid item runs alone, so that an outage leaves only one call in doubt.
     let mut operations = operations.into_iter();
-    let mut outcomes = Vec::from_iter(OptionFuture::from(operations.next().map(run)).await);
+    let mut outcomes = Vec::new();
+    for operation in operations.by_ref() {
+        let is_valid = operation.is_ok();
+        outcomes.push(run(operation).await);
+        if is_valid {
+            break;
+        }
+    }
 
     let extra_calls = agent.transit.extra_calls.take(operations.len());
     let rest: Vec<_> = operations.map(run).collect();

@@ -54,7 +54,7 @@ pub async fn maintain(ctx: Arc<SignContext>) {
 fn warn_of_unknown_keys(ctx: &SignContext) {
     let holds_share = |key: &KeyName| ctx.keys.get(key).is_some_and(|entry| entry.record.party(ctx.name()).is_some());
     for key in ctx.config.signing.keep_ready.iter().filter(|key| !holds_share(key)) {
-        tracing::warn!(%key, "[signing] `keep_ready` names a key of which this node holds no share; check the name");
+        tracing::warn!(%key, "[signing] `keep_ready` names a key of which this node holds no share; only a signer's threshold keys have presignatures");
     }
 }
 
@@ -105,18 +105,18 @@ async fn fill(ctx: &SignContext, host: &NodeHost) {
             let outcome = refill(ctx, host, &key, count, order.peers(ctx), &mut backoffs).await;
             is_behind |= matches!(outcome, Refill::Made(made) if made < count);
         }
-        if is_behind {
-            continue;
-        }
 
-        // Keys without demand get one session in a round, so that new demand never waits behind all of them.
+        // Keys without demand get one session after each round. Demand never waits behind all of them, nor starves them.
         let unready = if can_participate { ctx.presignatures.ready_shortfalls(now()) } else { Vec::new() };
         for (key, count) in unready {
             if !matches!(refill(ctx, host, &key, count, order.peers(ctx), &mut backoffs).await, Refill::Skipped) {
                 break;
             }
         }
-        tokio::time::sleep_until(next_round).await;
+
+        if !is_behind {
+            tokio::time::sleep_until(next_round).await;
+        }
     }
 }
 

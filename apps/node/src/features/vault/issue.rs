@@ -10,11 +10,12 @@ use crate::features::vault::VaultContext;
 use crate::features::vault::state::{KEY_RELOADS_MAX, LoadedDomain};
 use crate::randomness::fresh_rng;
 use crate::state::disk::{CommitError, write};
+use crate::state::old_state;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use tally_domain::token::{CardToken, Reuse};
 use tally_domain::{ClientId, Reason, Refusal, Subject};
-use tally_ports::store::tokens::{CardFacts, NewToken, TokenConflict, VaultConflict, VaultWrite};
+use tally_ports::store::tokens::{CardFacts, KnownCard, NewToken, TokenConflict, VaultConflict, VaultWrite};
 use tally_ports::store::{StoreError, Write, WriteBatch};
 use tally_tokenization::Pan;
 use tally_tokenization::card::{CardRecord, RecordChange};
@@ -217,15 +218,28 @@ impl Issuance {
             return Ok(());
         }
 
+        // A batch with only known cards has no write that an outdated store would refuse.
+        old_state::check_serves(ctx)?;
         let rows = self.rows();
         let look_up = || ctx.vaults.store.known_cards(&self.loaded.domain, &rows, now());
         // Handing the thread over takes longer than one lookup.
         let known = if rows.len() == 1 { look_up() } else { blocking::run(look_up) }?;
-        if known.is_empty() {
-            return Ok(());
+
+        let mut known = HashMap::<_, _>::from_iter(known);
+        let positions = Vec::from_iter(self.new_tokens.iter().map(|(position, _)| *position));
+        for (index, (position, new)) in std::mem::take(&mut self.new_tokens).into_iter().enumerate() {
+            match known.remove(&index) {
+                None => self.new_tokens.push((position, new)),
+                Some(KnownCard::Stored(token)) => {
+                    let result = self.results.get_mut(position).ok_or(Reason::Bug)?;
+                    *result = Some(IssueOutcome::Token { token, created: false });
+                }
+                Some(KnownCard::Repeats(earlier)) => {
+                    self.same_as.insert(position, *positions.get(earlier).ok_or(Reason::Bug)?);
+                }
+            }
         }
-        let conflicts = known.into_iter().map(|(index, token)| (index, TokenConflict::Fingerprint(token)));
-        self.resolve_conflicts(ctx, conflicts.collect()).await
+        Ok(())
     }
 
     fn rows(&self) -> Vec<NewToken> {
@@ -259,18 +273,18 @@ impl Issuance {
         conflicts: Vec<(usize, TokenConflict)>,
     ) -> Result<(), Refusal> {
         let mut conflicts: HashMap<_, _> = conflicts.into_iter().collect();
-        // The store has compared each card with these earlier ones too, but has not stored them.
-        let mut unstored: HashMap<CardToken, usize> = HashMap::new();
+        // The store has compared each card with these earlier ones too, and has then rolled them back.
+        let mut rolled_back: HashMap<CardToken, usize> = HashMap::new();
         let mut to_retry = Vec::new();
         let mut keys_changed = false;
         for (index, (position, new)) in std::mem::take(&mut self.new_tokens).into_iter().enumerate() {
             let result = self.results.get_mut(position).ok_or(Reason::Bug)?;
             match conflicts.remove(&index) {
                 None => {
-                    unstored.insert(new.token.clone(), position);
+                    rolled_back.insert(new.token.clone(), position);
                     self.new_tokens.push((position, new));
                 }
-                Some(TokenConflict::Fingerprint(token)) => match unstored.get(&token) {
+                Some(TokenConflict::Fingerprint(token)) => match rolled_back.get(&token) {
                     Some(earlier) => _ = self.same_as.insert(position, *earlier),
                     None => *result = Some(IssueOutcome::Token { token, created: false }),
                 },

@@ -83,6 +83,15 @@ pub struct TokenRow {
     pub created_at: UnixMillis,
 }
 
+/// Why a card needs no new token.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum KnownCard {
+    /// The store has the card under this token.
+    Stored(CardToken),
+    /// It is the same as the new card with this index. That card's token is only a draft, which may be taken already.
+    Repeats(usize),
+}
+
 /// Durable state of the card vault. A read sees every write batch whose future completed before the read began.
 pub trait Vault: HsmBackupStore {
     /// One domain.
@@ -165,7 +174,7 @@ pub trait Vault: HsmBackupStore {
     ) -> Result<Vec<CardToken>, StoreError>;
 
     /// The cards among `new` that already have a token to reuse at `at`, or that repeat an earlier card of `new`. Each
-    /// comes with its index and that token. Only a hint: the write that stores the others checks them again.
+    /// comes with its index. The write that stores the others checks them again.
     ///
     /// # Errors
     /// [`StoreError`].
@@ -174,7 +183,7 @@ pub trait Vault: HsmBackupStore {
         domain: &TokenDomain,
         new: &[NewToken],
         at: UnixMillis,
-    ) -> Result<Vec<(usize, CardToken)>, StoreError>;
+    ) -> Result<Vec<(usize, KnownCard)>, StoreError>;
 
     /// Whether a token has a fingerprint under any index key.
     ///

@@ -10,7 +10,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use tally_domain::token::{CardToken, DataKeyNumber, DomainState, IndexKeyNumber, Reuse, StoredState, TokenDomain};
 use tally_domain::{Tenant, UnixMillis};
 use tally_ports::store::tokens::{
-    KeyWrite, NewDomain, NewToken, SealedCard, TokenConflict, TokenRow, Vault as _, VaultConflict, VaultWrite,
+    KeyWrite, KnownCard, NewDomain, NewToken, SealedCard, TokenConflict, TokenRow, Vault as _, VaultConflict,
+    VaultWrite,
 };
 use tally_ports::store::{Store as _, StoreError, Write, WriteBatch};
 use tally_store::SqliteStore;
@@ -164,7 +165,11 @@ fn known_cards_are_exactly_those_that_the_write_refuses() {
             known_count += known.len();
 
             if !known.is_empty() {
-                let conflicts = known.iter().map(|(at, token)| (*at, TokenConflict::Fingerprint(token.clone())));
+                let token_of = |card: &KnownCard| match card {
+                    KnownCard::Stored(token) => token.clone(),
+                    KnownCard::Repeats(earlier) => cards[*earlier].token.clone(),
+                };
+                let conflicts = known.iter().map(|(at, card)| (*at, TokenConflict::Fingerprint(token_of(card))));
                 assert_conflicts(&s, put(&reusing(), cards.clone()), VaultConflict::Tokens(conflicts.collect()));
             }
             let new = cards.into_iter().enumerate().filter(|(at, _)| known.iter().all(|(index, _)| index != at));
@@ -175,10 +180,19 @@ fn known_cards_are_exactly_those_that_the_write_refuses() {
 }
 
 #[test]
+fn drafts_that_collide_with_a_token_or_each_other_do_not_confuse_known_cards() {
+    let (_dir, s) = with_domains();
+    assert_commits(&s, put(&reusing(), vec![new_token(1, 1)]));
+    let cards = [new_token(1, 2), new_token(1, 3), new_token(2, 1), new_token(3, 2)];
+    let known = vec![(2, KnownCard::Stored(token(1))), (3, KnownCard::Repeats(0))];
+    assert_eq!(s.known_cards(&reusing(), &cards, AT), Ok(known));
+}
+
+#[test]
 fn card_with_an_expired_token_is_not_known() {
     let (_dir, s) = with_domains();
     assert_commits(&s, put(&reusing(), vec![NewToken { expires_at: Some(AT.plus(10)), ..new_token(1, 1) }]));
-    assert_eq!(s.known_cards(&reusing(), &[new_token(2, 1)], AT), Ok(vec![(0, token(1))]));
+    assert_eq!(s.known_cards(&reusing(), &[new_token(2, 1)], AT), Ok(vec![(0, KnownCard::Stored(token(1)))]));
     assert_eq!(s.known_cards(&reusing(), &[new_token(2, 1)], AT.plus(10)), Ok(vec![]));
 }
 
