@@ -147,7 +147,9 @@ def idle_keys(stack: ExitStack, run: Run) -> None:
         once = "--concurrency 1 --count 1 --seconds 600"
         return [cluster.bench(f"{cluster.signing(key)} {once}").p50_ms for key in READY_KEYS.values()]
 
-    release, current = (Contender(stack, programs, run.programs[1] / "tally", distant=True) for programs in run.programs)
+    release, current = (
+        Contender(stack, programs, run.programs[1] / "tally", distant=True) for programs in run.programs
+    )
     append(current.configs[0], f"[signing]\nkeep_ready = {json.dumps(list(READY_KEYS.values()))}\n")
     for cluster in (release, current):
         for key in READY_KEYS.values():

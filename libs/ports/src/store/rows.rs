@@ -58,6 +58,11 @@ impl ReserveId {
         !ActionKind::ALL.iter().filter(|action| action.category() == self.action).any(can_expire)
     }
 
+    /// Whether the request is a signature that never expires. Only a whole request shows this, and not a tombstone.
+    pub fn is_lasting_signature(&self) -> bool {
+        self.action == Action::Sign && self.expirable_since.is_none()
+    }
+
     /// Whether this record can stand in for a peer's report that the ID belongs to the intent `reported`.
     ///
     /// A stored signature may be a JWT, whose record can expire. That loses nothing if the peer means the same JWT.

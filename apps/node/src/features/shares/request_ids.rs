@@ -225,7 +225,11 @@ fn write_for(
         None => (ctx.store.tombstone((tenant, &request))?.map(|tombstone| tombstone.reserved_id), None),
     };
     let reported = Digest::from_slice(&id.intent_digest);
-    let covers_report = |own: &ReserveId| reported.map_or(own.is_kept_for_ever(), |it| own.covers_report_of(it));
+    let is_whole = state.is_some();
+    let covers_report = |own: &ReserveId| {
+        (is_whole && own.is_lasting_signature())
+            || reported.map_or(own.is_kept_for_ever(), |it| own.covers_report_of(it))
+    };
 
     match state {
         // The report keeps the tombstone of another call with the same ID from expiring.

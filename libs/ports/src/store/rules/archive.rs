@@ -136,7 +136,8 @@ fn inherit(tables: &dyn Tables, reported: &Tombstone) -> Edits<'static> {
     if let Some(own) = tables.shrink_candidate(request)? {
         // A result already binds the ID, and one peer's word must not end a request that approvers are reading.
         let is_settled = own.outcome == TombstoneOutcome::Completed || own.pending;
-        if is_settled && own.reserved_id.covers_report_of(id.intent_digest) {
+        let own = &own.reserved_id;
+        if is_settled && (own.is_lasting_signature() || own.covers_report_of(id.intent_digest)) {
             return unchanged();
         }
         return record_report();

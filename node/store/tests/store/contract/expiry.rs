@@ -123,6 +123,17 @@ fn a_jwt_does_not_free_an_id_under_which_a_peer_has_signed_something_else() {
 }
 
 #[test]
+fn a_report_of_another_intent_leaves_a_settled_payment_alone() {
+    for engine in engines() {
+        let s = engine.store();
+        commit(s, [call(id_reservation(1, b"payment")), call(jwt(2, day(1)))].concat()).unwrap();
+        commit(s, vec![inherit_tombstone(1), inherit_tombstone(2)]).unwrap();
+        let is_recorded = |n| s.inherited_request((&tenant(), &request(n))).unwrap().is_some();
+        assert_eq!([1, 2].map(is_recorded), [false, true]);
+    }
+}
+
+#[test]
 fn after_a_downgrade_only_the_tombstones_that_the_last_release_compares_with_the_mark_expire() {
     let dir = tempfile::tempdir().unwrap();
     let s = tally_store::SqliteStore::open(&dir.path().join("node.db")).unwrap();
