@@ -236,14 +236,16 @@ impl ClientApi {
         let threshold = threshold.iter().filter(|key_entry| visibility.sees_tenant(Some(&key_entry.record.tenant)));
         let threshold = threshold.filter(|key_entry| key_entry.has_final_addresses());
         let threshold = threshold.map(|key_entry| key::encode::key_to_proto(key_entry, None));
-        let mut keys: Vec<v1::Key> = threshold
+        let keys = threshold
             .chain(
                 hsm_keys
                     .iter()
                     .map(|key_entry| v1::Key { certificate: Vec::new(), ..key::encode::hsm_key_to_proto(key_entry) }),
             )
-            .map(|key| with_current_state(&self.0, key))
-            .collect();
+            .map(|key| with_current_state(&self.0, key));
+
+        // Thousands of keys take longer than a client waits for a liveness probe, which must be answered meanwhile.
+        let mut keys: Vec<v1::Key> = crate::blocking::run(|| keys.collect());
         keys.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(Response::new(v1::ListKeysResponse { keys }))
     }
