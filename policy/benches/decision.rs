@@ -2,7 +2,7 @@
 //! node's full path with signature verification, decoding and limit charges. The target is a median of 300
 //! microseconds. Also compares a deny-list of 100,000 addresses with one of 10, and measures batches of up to 500
 //! payments, whose target is 50 milliseconds.
-#![allow(missing_docs, clippy::unwrap_used, clippy::indexing_slicing, reason = "a bench fails loudly")]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a bench fails loudly")]
 
 use alloy_dyn_abi::{DynSolValue, JsonAbiExt as _};
 use alloy_primitives::{U256, hex};

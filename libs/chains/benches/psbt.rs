@@ -1,7 +1,7 @@
 //! Decodes sweeps whose inputs have full previous transactions, from 100 inputs up to the standard weight, and inserts
 //! their signatures. The baseline hashes the same bytes as for a transaction id. Also prints the memory that one decode
 //! uses, from the kernel's high-water mark.
-#![allow(clippy::unwrap_used, clippy::print_stdout, missing_docs, reason = "a benchmark fails loudly")]
+#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a benchmark fails loudly")]
 
 use bitcoin::bip32::{ChildNumber, Fingerprint};
 use bitcoin::hashes::{Hash as _, sha256d};

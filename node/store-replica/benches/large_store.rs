@@ -3,7 +3,7 @@
 //!
 //! Run `cargo bench -p tally-store-replica --bench large_store -- MEGABYTES`. The default is 3000. The temporary
 //! directory needs eight times that space.
-#![allow(clippy::unwrap_used, clippy::print_stdout, missing_docs, reason = "a measuring program, run by hand")]
+#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a measuring program, run by hand")]
 
 use futures_util::future::join_all;
 use std::path::Path;

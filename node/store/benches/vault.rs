@@ -7,7 +7,6 @@
     clippy::indexing_slicing,
     clippy::print_stdout,
     dead_code,
-    missing_docs,
     reason = "a measuring program, run by hand"
 )]
 

@@ -10,7 +10,6 @@
     clippy::unwrap_used,
     clippy::indexing_slicing,
     clippy::print_stdout,
-    missing_docs,
     reason = "a measuring program, run by hand"
 )]
 

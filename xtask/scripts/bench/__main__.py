@@ -11,7 +11,6 @@ from pathlib import Path
 import archive
 import compare
 import count
-import ecdsa_cluster
 import events
 import forward
 import keys
@@ -23,7 +22,6 @@ import workloads
 SECTIONS = {
     "workloads": workloads.run,
     "presignatures": workloads.presignatures,
-    "ecdsa-cluster": ecdsa_cluster.run,
     "forwards": forward.run,
     "events": events.run,
     "replicas": replicas.run,
@@ -33,19 +31,16 @@ SECTIONS = {
 }
 COMMANDS = {"compare": compare, "count": count, "waits": waits, "keys": keys}
 
-PACKAGES = ["tallyd", "hsmd", "tally", "tally-policy", "tally-store", "tally-search-index", "tally-chains", "tally-mpc"]
+PACKAGES = ["tallyd", "hsmd", "tally", "tally-policy", "tally-store", "tally-search-index", "tally-chains"]
 PACKAGES += ["tally-helper", "tally-agent", "tally-risk"]
 CRITERION = ["--bench", "--warm-up-time=0.5", "--measurement-time=1"]
 # The benchmarks of single crates, with their arguments.
 COMPONENTS: dict[str, list[str]] = {
     "decision": CRITERION,
     "psbt": CRITERION,
-    "engines": ["--bench"],
     "vault": ["--bench"],
     "search": ["--bench"],
     "risk": ["--bench"],
-    "isolation": ["--bench"],
-    "deadline": ["--bench"],
     "agent": ["--bench"],
 }
 
