@@ -1,5 +1,5 @@
 //! The manual's link checker and reference generators, on small inputs.
-#![allow(clippy::unwrap_used, missing_docs, reason = "tests fail loudly")]
+#![allow(clippy::unwrap_used, reason = "tests fail loudly")]
 
 use std::fs;
 
@@ -72,6 +72,21 @@ fn the_cli_reference_has_nested_commands() {
     };
     let lines = ["Commands: [t key](#t-key).", "## t key", "### t key show", "Usage: t key show <NAME>"];
     assert_has_lines(&cli::render_with("t", &help).unwrap(), &lines);
+}
+
+#[test]
+fn the_cli_reference_shows_global_options_once() {
+    let help = |command: &str| match command {
+        "t" => Ok("Commands:\n  a\n  b\n\nOptions:\n      --json  As JSON\n      --out   A file".to_owned()),
+        "t a" => Ok("Options:\n      --json\n          As JSON\n\n      --out\n          A file".to_owned()),
+        "t b" => Ok("Usage: t b\n\nOptions:\n      --json  As JSON\n\nA last remark".to_owned()),
+        other => anyhow::bail!("{other} is not a command"),
+    };
+    let text = cli::render_with("t", &help).unwrap();
+    assert_eq!(text.matches("As JSON").count(), 1, "{text}");
+    assert_has_lines(&text, &["Every command has these options, which are shown only above: `--json`."]);
+    assert!(text.contains("## t a\n\n```text\nOptions:\n      --out\n          A file\n```"), "{text}");
+    assert!(text.contains("## t b\n\n```text\nUsage: t b\n\nA last remark\n```"), "{text}");
 }
 
 #[test]
