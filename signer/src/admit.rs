@@ -1,7 +1,9 @@
 //! Request admission, which every node performs independently. It checks the signature, validity period and key,
 //! decodes the content, computes the digest and evaluates the policy. The cheapest checks come first.
 //!
-//! Nothing that the leader or another node says is an input here, except the bytes that clients and approvers signed.
+//! Nothing that the leader or another node says is an input here, except the bytes that clients and approvers signed
+//! (invariant 1). Admitting a request to sign yields a [`Permit`], from which this node builds its
+//! [vote](crate::reservations::ballot).
 
 pub use crate::denial::NO_RULE;
 pub use crate::intent::{VerifiedIntent, check_sign_times, check_window_times, verify_intent};
@@ -45,6 +47,7 @@ pub fn admit_create(
     expect_action(intent, Action::CreateKey)?;
     check_admin_times(intent, bundle, now)?;
     check_bundle_version(intent, bundle)?;
+
     let spec = KeySpec::from_bytes(intent.order(Action::CreateKey)?).map_err(|_| {
         Refusal::new(Reason::ParameterRange).with(
             "detail",
@@ -62,11 +65,13 @@ pub fn admit_create(
             format!("a key of scheme {} for transactions needs a policy bundle with `edition = 2`", spec.scheme);
         return Err(Refusal::new(Reason::KeyScheme).with("detail", detail));
     }
+
     let signers = bundle.roster().signers().count();
     if usize::from(spec.threshold.n()) != signers {
         let detail = format!("n must be {signers}, the number of signer nodes in the roster");
         return Err(Refusal::new(Reason::ParameterRange).with("detail", detail));
     }
+
     let state_check = name_conflict.map_or_else(|| freezes.check(&intent.key), Err);
     request::Permit::decide_and_check(verified, spec, me, bundle, now, state_check)
 }

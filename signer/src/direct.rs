@@ -24,6 +24,9 @@
 //!                        <---------------- partial -----------------
 //!                        result, durable
 //! ```
+//!
+//! Both forms count the votes in a [`Ballot`] and compute partials in [`release::compute`], as a session does. An
+//! honest signer therefore contributes nothing without the other's vote, or without a quorum if a limit applies.
 
 mod waiting;
 
@@ -140,12 +143,15 @@ impl DirectVote {
     pub(crate) fn accept(self, inputs: &SignInputs, peer_offer: Offer) -> Result<SignersAgreed, SessionError> {
         let Self { presigned, mut ballot, .. } = self;
         let (party, peer) = other_signer(inputs)?;
+
         ballot.add(peer, peer_offer.vote, inputs.bundle.roster()).map_err(|bad| match bad {
             // The nodes have not compared decisions yet. Near a full hour, two honest clocks may select different
             // rules.
             BadVote::Differs { .. } => SessionError::Mismatch { stage: STAGE },
             bad => SessionError::Violation { from: peer.clone(), stage: STAGE, what: bad.to_string() },
         })?;
+
+        // The presignature becomes usable only after both votes have bound it to the digest (invariant 6).
         let openings = BTreeMap::from([(inputs.members.me(), presigned.opening()), (party, peer_offer.opening)]);
         let nonce_openings = BTreeMap::from([(party, peer_offer.nonce_opening)]);
         let presignatures = presigned.open(&openings, &nonce_openings).map_err(SessionError::Fault)?;
@@ -179,10 +185,12 @@ pub(crate) fn combine(
     let permit = inputs.reserved.permit();
     let boot = &inputs.boot;
     let (party, _) = other_signer(inputs)?;
+
     let (signatures, certificate) = unreleased.combine(party, peer_partial).map_err(SessionError::Fault)?;
     let sign_request = permit.subject();
     let result =
         result::from_combined(sign_request, permit.rule(), &signatures, certificate).map_err(SessionError::Own)?;
+
     let batch = concat_batches(unreleased.batch(boot, now), result::complete_batch(sign_request, &result, boot, now));
     Ok((result, unless_frozen(batch, &sign_request.intent().key)))
 }

@@ -1,6 +1,9 @@
 //! The interface between the logic in [`lead`](crate::lead) and [`member`](crate::member) and the node that runs it.
 //! `tallyd` implements it with tokio, gRPC and SQLite, and `tally-sim` with a simulated network, a simulated disk and
 //! seeded randomness (`docs/adr/0018-leader-and-member-over-a-port.md`).
+//!
+//! The voting rules depend on [`Host::commit`]. The store behind it refuses a second vote in an attempt, and a vote for
+//! budget that this node has granted to another request (section 10.1 of the specification).
 
 use crate::boot::BootIdentity;
 use crate::freeze_ledger::Freezes;
@@ -37,11 +40,9 @@ pub trait Host {
 
     /// This node's identity for the current start.
     fn boot(&self) -> &Arc<BootIdentity>;
-    /// This node's name.
     fn name(&self) -> &NodeName {
         &self.boot().node
     }
-    /// This node's clock.
     fn now(&self) -> UnixMillis;
     /// The time at which a peer's call arrived, before the request's content was fetched and decoded. A host that does
     /// not record it returns the present time, so read it before any slow work.
@@ -57,7 +58,6 @@ pub trait Host {
     fn bundle(&self) -> Arc<Bundle>;
     /// The freezes on this node's disk.
     fn freezes(&self) -> Arc<Freezes>;
-    /// A threshold key.
     fn key(&self, name: &KeyName) -> Option<KeyWithState>;
     /// This node's share of a key.
     async fn share(&self, record: &KeyRecord) -> Result<Arc<KeyShare>, Refusal>;
@@ -114,7 +114,8 @@ pub trait Host {
     fn check_not_cancelled(&self, intent: &Intent) -> Result<(), Refusal>;
     /// When this node last found that it had been restored from an older copy.
     fn restored_at(&self) -> Option<UnixMillis>;
-    /// Makes a write batch durable.
+    /// Makes a write batch durable. The store checks each write against [its rules](tally_ports::store::rules) in the
+    /// same transaction, and stores all writes or none. After a storage error, the batch may still be on disk.
     async fn commit(&self, batch: WriteBatch) -> Result<(), Refusal>;
 
     /// Builds the write batch that registers the request ID, logs a permit, and writes `extra_writes`.

@@ -7,6 +7,10 @@
 //!                  -> attempt -> voters, budget, assemble, session
 //!      -> inquiry                       asks the other holders before a denial
 //! ```
+//!
+//! The other nodes do not trust the leader. It chooses the signers, the attempt's number and the ranges of a limit's
+//! budget, but each [member](crate::member) checks these choices before it votes. As a signer, the leader needs the
+//! same [certificate](crate::reservations::ballot) as any other member.
 
 mod assemble;
 mod attempt;
@@ -72,11 +76,13 @@ pub async fn sign(
     origin: &IntentSender,
 ) -> Result<Vec<u8>, Refusal> {
     crate::member::check_signer(host.bundle().roster(), host.name())?;
+
     let stop = match lead(host, verified, origin, Inquiry::NotMade).await {
         Ok(bytes) => return Ok(bytes),
         Err(Stop::Refused(refusal)) if !inquiry::is_denial(&refusal) => return Err(refusal),
         Err(stop) => stop,
     };
+
     // Boxed, so that a signature does not carry the state of a denial.
     Box::pin(deny_unless_signed(host, verified, origin, stop)).await
 }
@@ -93,6 +99,7 @@ async fn deny_unless_signed(
         Finding::Doubt(doubt) => Some(doubt),
         Finding::NotSigned => None,
     };
+
     let outcome = match stop {
         // The answers can take seconds, and the logged decision must hold at the time of its entry.
         Stop::Deferred(_) => Box::pin(lead(host, verified, origin, Inquiry::Made)).await,
@@ -109,6 +116,7 @@ async fn lead(
     inquiry: Inquiry,
 ) -> Result<Vec<u8>, Stop> {
     let intent = verified.intent();
+
     // The search is kept with the permit. Otherwise each try would collide with the same reservations again.
     let mut earlier_try = None;
     for _ in 0..CONTENTION_TRIES_MAX {
@@ -117,6 +125,9 @@ async fn lead(
         if inquiry == Inquiry::NotMade {
             host.check_deadline()?;
         }
+
+        // A stored result comes before any decision, so that a retry gets the same bytes whatever the policy says now
+        // (invariant 8).
         match host.stored_result(verified) {
             Ok(Some(bytes)) => return Ok(bytes),
             Ok(None) => {}
@@ -128,16 +139,19 @@ async fn lead(
                 };
             }
         }
+
         // A frozen key does not even finish an earlier attempt; `decide` below then refuses with the freeze.
         if host.freezes().check(&intent.key).is_ok()
             && let Some(bytes) = complete_unfinished(host, verified, origin).await?
         {
             return Ok(bytes);
         }
+
         let (permit, mut budget_search, direct_attempt) = match earlier_try.take() {
             Some((permit, budget_search)) => (permit, budget_search, None),
             None => decide(host, verified, origin, inquiry).await?,
         };
+
         match attempts::run(host, &permit, origin, &mut budget_search, direct_attempt).await {
             // The key has new shares, so decide again immediately.
             Err(_) if check_still_active(host, &permit).is_err() => continue,
@@ -155,6 +169,7 @@ async fn lead(
             }
             outcome => return outcome.map_err(Stop::Refused),
         }
+
         drop(guard);
         let Range { start, end } = CONTENTION_PAUSE_MS;
         let pause = start + host.rng().next_u64() % (end - start);
@@ -179,12 +194,15 @@ async fn complete_unfinished(
     if !has_released && !inherited {
         return Ok(None);
     }
+
     if !has_released {
         host.log_received(verified, origin).await?;
     }
+
     let key = host.key(&verified.intent().key);
     let sign_request =
         admit::decode_sign_request(verified.clone(), key.as_ref().map(|(record, state)| (&**record, *state)))?;
+
     match recover::choose_next_step(host, &sign_request, &BTreeSet::new(), None).await? {
         RecoveryState::Completed(bytes) => recover::adopt(host, &sign_request, bytes).await.map(Some),
         RecoveryState::Next(RecoveryAction::Combine { vote, certificate, partials }) => {
@@ -209,17 +227,20 @@ async fn decide(
 ) -> Result<(Permit, BudgetSearch, Option<Box<DirectAttempt>>), Stop> {
     let _stage = host.begin_stage("admit");
     let mut permit = admit_now(host, verified, origin, inquiry).await?;
+
     let mut has_rival = false;
     if rivals::are_possible(host, &permit) {
         has_rival = rivals::exist(host, &permit).await;
         // The answers can take seconds, and the logged decision must hold at the time of its entry.
         permit = admit_now(host, verified, origin, inquiry).await?;
     }
+
     let mut search = budget_search(host, &permit);
     search.has_rival = has_rival;
     if permit.subject().jobs().count() == 1 {
         host.pool().note_demand(permit.subject().record(), host.now());
     }
+
     let is_direct = crate::direct::is_eligible(&permit) && attempts::has_no_earlier_attempt(host, verified.intent())?;
     let direct_start = if is_direct && !has_rival { direct::begin(host, &permit).await } else { None };
     if let Some((direct_attempt, vote)) = direct_start {
@@ -227,6 +248,7 @@ async fn decide(
         if has_limit {
             host.log_budget_found(&permit, origin).await?;
         }
+        // The vote leaves this node only in `direct::finish`, after this commit (invariant 5).
         let batch = concat_batches(host.permit_batch(&permit, origin, Vec::new()), vote);
         match host.commit_permit(&permit, origin, batch).await {
             // This node has voted for another leader's reservation meanwhile. A session finds other ranges.
@@ -235,6 +257,7 @@ async fn decide(
             Ok(()) => return Ok((permit, search, Some(direct_attempt))),
         }
     }
+
     host.commit_permit(&permit, origin, host.permit_batch(&permit, origin, Vec::new())).await?;
     Ok((permit, search, None))
 }

@@ -1,6 +1,10 @@
 //! A node's answers to a leader. It joins a session (`join`), signs without one (`direct`), votes without signing
 //! (`vote`), reports its attempts (`report`), says whether a request is signed (`outcome`), or stores a result. It
 //! does not trust the leader, and admits each request independently.
+//!
+//! Every path to a vote first runs `admit_locally`, and checks the leader's reservations against the resulting charges.
+//! The vote is on disk before it is sent. [`ballot`](crate::reservations::ballot) says why a signature needs the vote
+//! of every member, and [`reservations`](crate::reservations) says why the votes enforce a limit.
 
 mod direct;
 mod join;
@@ -78,7 +82,7 @@ pub fn check_attempt_number(attempt: Attempt) -> Result<(), Refusal> {
 /// ID and logs the intent. The signature exists, so neither policy nor a freeze stops this node from storing it.
 ///
 /// # Errors
-/// As [`admit::subject`] and [`result::check`].
+/// As [`admit::decode_sign_request`] and [`result::check`].
 pub fn result_batch(
     mut received: WriteBatch,
     verified: &VerifiedIntent,
@@ -129,6 +133,7 @@ pub(crate) fn check_inherited_attempts(
     if inherited.intent != Some(sign_request.verified().digest()) {
         return Err(Reason::RequestIdConflict.into());
     }
+
     let attempts = Vec::from_iter(inherited.attempts.iter().cloned());
     if inherited.has_used_attempt(attempt)
         || !proves_abandoned(&attempts, attempt, sign_request, abandonments, host.bundle().roster())

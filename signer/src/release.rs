@@ -1,5 +1,12 @@
 //! Release of partial signatures. A partial is computed under a quorum certificate, made durable, and only then sent.
 //! If a request has several signatures, their partials are one value here, and one write releases them all.
+//!
+//! A signature needs the partials of all t members of the signer set, and a node computes its own only in [`compute`].
+//! That function takes a [`CertifiedVote`], so an honest member contributes nothing until
+//! [every member has voted](crate::reservations::ballot) (invariant 4, and section 10.2 of the specification).
+//!
+//! The store accepts either a partial or a promise never to release one, but not both. Writing before sending therefore
+//! ensures that a node cannot make that promise about a partial that a peer has, even after a crash (invariant 5).
 
 use crate::boot::BootIdentity;
 use crate::reservations::CertifiedVote;
@@ -50,7 +57,8 @@ pub fn sign_inputs(sign_request: &SignRequest, session: &Digest, nonce_binding: 
     inputs.collect()
 }
 
-/// Computes this node's partial signature. Consumes the certificate and the one-time material.
+/// Computes this node's partial signature. Consumes the certificate and the one-time material. Two partials from one
+/// presignature could reveal the key, so [`Presignatures`] cannot be cloned (invariant 6).
 ///
 /// # Errors
 /// A [`Fault`] of the protocol; the one-time material is gone either way.
@@ -79,6 +87,7 @@ impl UnreleasedPartial {
                 partial_digest: Digest::of(&self.partial),
             },
         );
+
         let write = Write::Release {
             attempt: AttemptId { tenant: body.tenant.clone(), request: body.request_id, attempt: body.attempt },
             partial: self.partial.clone(),

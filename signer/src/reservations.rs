@@ -1,17 +1,42 @@
-//! Reservations: resources that only one request may have, and the votes that guarantee this
-//! without trusting any single node.
+//! Reservations: resources that only one request may have, and the votes that guarantee this without trusting any
+//! single node.
 //!
 //! A voter grants each resource only once, and stores its vote before sending it. One kind of resource is an attempt at
-//! a request, with its exact signers, digest and one-time material ([`ballot`]). The other is a range of a limit
-//! bucket, which the same vote reserves ([`voter`], [`placement`], [`budget`]). A limit bucket spans the units from 0
-//! to the limit's maximum. For example, under a limit of 100, a payment of 30 may reserve the range 0..30, and a second
-//! payment must then find its units in 30..100.
+//! a request, with its exact signers, digest and one-time material. All signers of the attempt (the set S) must vote
+//! for it, and [`ballot`] says why. The other kind is a part of a velocity limit's budget, which the same vote
+//! reserves. A node that votes twice leaves proof of it ([`tally_domain::evidence`]).
 //!
-//! All signers of the attempt (the set S) must vote. If a limit applies, a quorum of all voters must vote too. Any two
-//! such sets share a voter that is honest and has lost no state, so two quorum certificates never contradict each other
-//! (`docs/adr/0009`). A node that votes twice leaves proof of it ([`tally_domain::evidence`]).
+//! # Why a velocity limit cannot be exceeded
 //!
-//! [`tally_domain::reservation`] decides which reservations conflict. The store uses it too.
+//! A limit allows `max` units in any window of time. No node sees every request, so no node can keep the total.
+//! Instead, each separately counted budget (a *limit bucket*) is the range of units `0..max`, and a request reserves
+//! as many of them as it is charged. Under a limit of 100, a payment of 30 may reserve 0..30. A second payment must
+//! then find its units in 30..100, so a payment of 80 cannot be signed.
+//!
+//! The argument for invariant 19 has five steps (`docs/adr/0009-limits-are-lines.md`):
+//!
+//! 1. Each voter computes the charges itself. It votes only for ranges that lie within `0..max`, add up to exactly
+//!    those charges, and were issued at about the present time ([`voter::check`]).
+//! 2. A voter never votes for two requests whose ranges overlap, unless their issue times are at least a *horizon*
+//!    apart. Its store applies this rule, [`BucketLedger::evaluate`], in the transaction that writes the vote.
+//! 3. A signature needs an honest member's partial signature. That member computes it only when a quorum of all nodes
+//!    has voted for the ranges, and only soon after their issue time ([`Ballot::close`]).
+//! 4. Any two quorums share a voter that is honest and remembers its votes ([`tally_domain::Quorum`]). By step 2, the
+//!    ranges of requests that are signed with issue times less than a horizon apart are therefore disjoint. Disjoint
+//!    ranges of `0..max` add up to at most `max`.
+//! 5. The [horizon](tally_domain::reservation::horizon_ms) is the window plus the time that steps 1 and 3 allow before
+//!    and after the issue time. Signatures whose issue times are a horizon apart therefore never fall into one window.
+//!
+//! The argument assumes that fewer than t holders of the key are malicious. It also assumes that the malicious and the
+//! restored voters are no more than the roster tolerates, and that honest clocks are within their tolerance. A
+//! signature counts when the honest member decides to release its partial signature. Requests of which only one can
+//! take effect, such as EVM transactions with one nonce, are one *claimant* and may share their ranges.
+//!
+//! [`home`] applies the same rules to work that one node does alone. The other modules only find free ranges
+//! ([`placement`], [`budget`], [`buckets`]), avoid collisions ([`holds`]) and report usage ([`usage`]). A fault in them
+//! can waste budget, but cannot exceed a limit.
+//!
+//! [`BucketLedger::evaluate`]: tally_domain::reservation::BucketLedger::evaluate
 
 pub mod ballot;
 pub mod buckets;

@@ -6,8 +6,13 @@
 //! ```
 //!
 //! In `Hello` the members exchange fresh randomness, and in `Offline` they generate the presignatures. With a
-//! presignature from the pool, the hello messages open it, and `Offline` is skipped. Under a limit, a large request
-//! has one more step before the vote, in which the leader issues its reservations again (`issue_time`).
+//! presignature from the pool, the hello messages open it, and `Offline` is skipped. Under a limit, the leader may
+//! issue its reservations again before the vote (`issue_time`).
+//!
+//! A member passes `Voting` only with [the votes of all of S](crate::reservations::ballot), and with those of a quorum
+//! if [a limit applies](crate::reservations). It computes its partial signature only then (`votes`). Each step in
+//! parentheses emits [`Action::Persist`], and the session reveals the written value only after [`Event::Persisted`]
+//! (invariant 5).
 
 mod attempt;
 mod hello;
@@ -51,9 +56,8 @@ pub enum Event<'a> {
     Vote(SignedMessage),
     /// A voter outside S will not vote.
     NoVote {
-        /// The voter.
         voter: NodeName,
-        /// The reason.
+        /// The refusal for the client, if no quorum is left without this voter.
         why: Refusal,
     },
 }
@@ -128,6 +132,7 @@ impl SignSession {
             Event::Vote(vote) => self.on_voter_response(VoterResponse::Vote(vote), now)?,
             Event::NoVote { voter, why } => self.on_voter_response(VoterResponse::NoVote { voter, why }, now)?,
         };
+
         // A stage that has just begun may find its messages waiting.
         while let Some((party, message)) = self.early_messages.next_for(self.stage.expected_message_kind()) {
             let Some(from) = self.start.members.name(party) else { continue };
@@ -198,6 +203,7 @@ impl SignSession {
         if let Message::Abort(reason) = message {
             return Err(SessionError::aborted(from, &reason));
         }
+
         match self.stage.compare_message_stage(&message) {
             std::cmp::Ordering::Equal => {}
             std::cmp::Ordering::Greater => {
@@ -212,6 +218,7 @@ impl SignSession {
                 return Err(SessionError::Violation { from: from.clone(), stage, what });
             }
         }
+
         match message {
             Message::Hello { nonce, about } => {
                 self.on_hello((party, from), Hello { nonce, context: Digest(about), attachment: Vec::new() }, now, rng)
@@ -247,9 +254,12 @@ impl SignSession {
         rng: &mut R,
     ) -> Result<Vec<Action<SignResult>>, SessionError> {
         let Stage::Offline { session, echo, machine } = &mut self.stage else { return Ok(Vec::new()) };
+        // The echo is compared before the frame is read. A member that has sent different nonces to two honest members
+        // could otherwise make them blame each other (section 4.4 of the specification).
         if their_echo != *echo {
             return Err(SessionError::Mismatch { stage: "offline" });
         }
+
         let session = *session;
         let echo = *echo;
         match machine.message(&self.start.share, party, bytes, rng).map_err(SessionError::Fault)? {
@@ -275,17 +285,22 @@ impl SignSession {
             let what = "duplicate partial signature".into();
             return Err(SessionError::Violation { from: from.clone(), stage: "combine", what });
         }
+
         let Some(signatures) = combiner.add(party, bytes).map_err(SessionError::Fault)? else { return Ok(Vec::new()) };
         let sign_request = self.start.reserved.permit().subject();
         let result =
             result::from_combined(sign_request, self.start.reserved.permit().rule(), &signatures, certificate.clone())
                 .map_err(SessionError::Own)?;
+
+        // The result must be on disk before the caller gets it, so that a retry returns the same bytes (invariant 8).
         let batch = unless_frozen(result::complete_batch(sign_request, &result, &self.start.boot, now), self.key());
         let id = self.persist_id();
         self.stage = Stage::PersistingResult { id, result };
         Ok(vec![Action::Persist { id, batch }])
     }
 
+    /// Continues after a write is durable. The vote, the partial signature and the result leave the session only
+    /// here (invariant 5).
     fn on_persisted(&mut self, persisted_id: PersistId) -> Vec<Action<SignResult>> {
         match std::mem::replace(&mut self.stage, Stage::Ended) {
             Stage::PersistingVote { id, body, signed_vote, presignatures } if id == persisted_id => {
@@ -293,6 +308,7 @@ impl SignSession {
                 // sent, and a promise without a vote would use up the attempt's number forever. If such a vote did
                 // reach the disk, recovery abandons it.
                 self.has_voted = true;
+
                 let bytes = Message::Statement(signed_vote.encode_to_vec()).encode();
                 let ballot = Ballot::open(body, self.start.boot.node.clone(), signed_vote, self.quorum());
                 self.stage = Stage::Voting { ballot, presignatures };

@@ -115,6 +115,7 @@ pub(super) async fn assemble<H: LeaderHost>(
     // must be told that a refresh helps.
     let refusal_detail = |refusal: &Refusal| refusal.metadata.get("detail").cloned();
     let mut detail = None;
+
     loop {
         let (presigned, peers) = take_pooled_presignature(host, permit, exclusions).unzip();
         let peers = peers.unwrap_or_else(|| candidates(host, record, exclusions, peers_needed));
@@ -130,6 +131,7 @@ pub(super) async fn assemble<H: LeaderHost>(
             });
             return Err(AttemptError::Refused(refusal));
         }
+
         let (members, signers) = signer_set(record, host.name(), &peers)?;
         let mut session = SessionKey::default();
         host.rng().fill_bytes(&mut session);
@@ -145,18 +147,21 @@ pub(super) async fn assemble<H: LeaderHost>(
                 direct_signing_offer: None,
             }),
         };
+
         let check = collides_with_early_vote(host, permit, reservations, &peers);
         let (responses, collides) = join(host.propose(&peers, permit, &proposal), check).await;
         let gives_way = collides && budget_search.give_way();
         if !gives_way && responses.iter().all(|response| matches!(response, Ok(ProposalResponse::Joined(())))) {
             return Ok(AssembledSigners { inbox, members, signers, presigned });
         }
+
         let responses = peers.into_iter().zip(responses).collect();
         let refusals = call_off(host, record, (&proposal, &members), responses, exclusions, budget_search)?;
         if gives_way {
             // The other leader is about to ask for this node's vote. After a pause, the search avoids its ranges.
             return Err(AttemptError::Refused(Reason::Contention.into()));
         }
+
         detail = detail.or_else(|| refusals.iter().find_map(|(_, refusal)| refusal_detail(refusal)));
         exclude_peers(refusals, exclusions, &mut peer_error)?;
     }
@@ -175,6 +180,7 @@ fn call_off(
     let mut refusals = Vec::new();
     let mut stored_result = None;
     let mut has_conflict = false;
+
     for (peer, response) in responses {
         match response {
             Ok(ProposalResponse::Joined(())) => {
@@ -196,6 +202,7 @@ fn call_off(
             Err(refusal) => refusals.push((peer, refusal)),
         }
     }
+
     match stored_result {
         Some(result) => Err(AttemptError::Completed(result)),
         None if has_conflict => Err(AttemptError::ReservationConflict),

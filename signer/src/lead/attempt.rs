@@ -52,6 +52,7 @@ pub(super) async fn attempt_once(
     // Load the share first, so that a leader without one does not keep peers waiting.
     let share = host.share(record).await?;
     voters::check_quorum_reachable(host, permit).await.map_err(AttemptError::VotersUnreachable)?;
+
     let claimant = permit.claimant();
     let outcome =
         buckets::reserve(host.buckets(), &host.holds(), &claimant, budget_search, || host.now(), &mut host.rng())?;
@@ -62,12 +63,15 @@ pub(super) async fn attempt_once(
     };
     let reserved_at = host.now();
     host.log_budget_found(permit, origin).await?;
+
     let stage = host.begin_stage("propose");
     let AssembledSigners { mut inbox, members, signers, presigned } =
         assemble(host, permit, reservations.as_ref(), params, exclusions, budget_search).await?;
+
     // Reservations that the session issues again may have aged while the members decoded the request.
     let checked_at = if size::reissues_reservations(permit) { reserved_at } else { host.now() };
     let reserved = attach_reservations(permit.clone(), reservations, checked_at).map_err(Refusal::from)?;
+
     let bundle = host.bundle();
     if presigned.is_none()
         && let Some(marker_write) =
@@ -75,6 +79,7 @@ pub(super) async fn attempt_once(
     {
         host.commit(WriteBatch { writes: vec![marker_write], log_entries: Vec::new() }).await?;
     }
+
     let boot = host.boot().clone();
     let pairings = host.pairings();
     let leader = host.name().clone();

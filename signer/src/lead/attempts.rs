@@ -78,12 +78,14 @@ pub(super) async fn run(
         last_failure: None,
         attempt_count: 0,
     };
+
     let mut state = match direct_attempt {
         Some(direct_attempt) => State::Direct(direct_attempt),
         None if attempts.budget_search.has_rival => State::Recover,
         None if has_no_earlier_attempt(host, permit.subject().intent())? => State::First,
         None => State::Recover,
     };
+
     loop {
         state = match state {
             State::Direct(direct_attempt) => attempts.direct(*direct_attempt).await?,
@@ -108,6 +110,7 @@ impl<H: LeaderHost> Attempts<'_, H> {
             let last = self.last_failure.take().unwrap_or_else(|| Reason::SessionAborted.into());
             return Err(self.exclusions.client_error(last));
         }
+
         self.host.check_deadline()?;
         if self.host.bundle().digest() != self.permit.bundle() {
             return Err(Reason::BundleMismatch.into());
@@ -182,6 +185,7 @@ impl<H: LeaderHost> Attempts<'_, H> {
             attempt_once(self.host, self.permit, self.origin, &params, &mut self.exclusions, self.budget_search);
         // Boxed, so that a direct signature does not carry the state of a session.
         let result = Box::pin(session).await?;
+
         let bytes = result.encode_to_vec();
         let audience = if concerns_only_signers(self.permit) { Audience::Signers } else { Audience::All };
         self.host.announce(audience, self.permit.subject(), &bytes);
@@ -217,6 +221,7 @@ impl<H: LeaderHost> Attempts<'_, H> {
                 if is_own_disk || voters::are_unreachable(&failed.refusal) {
                     return Err(failed.refusal);
                 }
+
                 self.exclusions.note_refusal(&failed.refusal);
                 self.exclusions.excluded.extend(failed.excluded);
                 self.exclusions.mark_suspects(&failed.suspects);

@@ -37,11 +37,13 @@ pub(super) struct DirectAttempt {
 pub(super) async fn begin(host: &impl LeaderHost, permit: &Permit) -> Option<(Box<DirectAttempt>, WriteBatch)> {
     let record = permit.subject().record();
     let bundle = host.bundle();
+
     let (reservations, hold) =
         if permit.charges().is_empty() { None } else { Some(reserve_early(host, permit)?) }.unzip();
     let (presigned, peers) = host
         .pool()
         .take_as_leader(record, bundle.ecdsa_engine(), host.now(), |peer| is_ready(host, &record.name, peer))?;
+
     let share = host.share(record).await.ok()?;
     let (members, signers) = signer_set(record, host.name(), &peers).ok()?;
     let reserved = attach_reservations(permit.clone(), reservations, host.now()).ok()?;
@@ -49,6 +51,7 @@ pub(super) async fn begin(host: &impl LeaderHost, permit: &Permit) -> Option<(Bo
     let pairings = host.pairings();
     let leader = host.name().clone();
     let inputs = SignInputs { reserved, share, pairings, boot, bundle, members, signers, attempt: Attempt(1), leader };
+
     let (own_vote, batch) = DirectVote::new(&inputs, presigned, host.now());
     Some((Box::new(DirectAttempt { inputs, peer: peers.into_iter().next()?, own_vote, hold }), batch))
 }
@@ -64,10 +67,12 @@ fn reserve_early(host: &impl LeaderHost, permit: &Permit) -> Option<(Reservation
     if !quorum.is_reached_by(&voters) {
         return None;
     }
+
     let claimant = permit.claimant();
     let search = budget_search(host, permit);
     let outcome = buckets::reserve(host.buckets(), &host.holds(), &claimant, &search, || host.now(), &mut host.rng());
     let ReserveOutcome::Reserved(Some(reservations), hold) = outcome.ok()? else { return None };
+
     let is_own_partition = other_owners(host.name(), permit, &reservations).is_empty();
     (is_own_partition && hold.begin_early_vote(&reservations, host.now())).then_some((reservations, hold))
 }
@@ -80,6 +85,7 @@ pub(super) async fn finish(host: &impl LeaderHost, direct_attempt: DirectAttempt
     if host.is_banned(&permit.subject().intent().key, &peer) {
         return Err(abandon(host, &inputs, &SessionError::Banned { peer }).await);
     }
+
     let proposal = Proposal {
         session: Default::default(),
         attempt: inputs.attempt,
@@ -91,11 +97,13 @@ pub(super) async fn finish(host: &impl LeaderHost, direct_attempt: DirectAttempt
             direct_signing_offer: Some(own_vote.offer(&inputs)),
         }),
     };
+
     let has_limit = inputs.reserved.reservations().is_some();
     let propose = host.propose(std::slice::from_ref(&peer), permit, &proposal);
     let (mut responses, quorum) =
         join(propose, collect_votes(host, permit, inputs.bundle.roster(), &mut own_vote.ballot)).await;
     drop(stage);
+
     match (responses.pop().unwrap_or(Err(Reason::Bug.into())), quorum) {
         (Ok(ProposalResponse::Signed(reply)), _) if !has_limit => {
             in_one_call(host, &inputs, &peer, own_vote, *reply).await
@@ -137,9 +145,11 @@ async fn in_one_call(
         combine(inputs, &mut unreleased, &reply.partial, host.now())
     })
     .await?;
+
     let _stage = host.begin_stage("record");
     // A commit that reports an error may still be on disk, so do not abandon the attempt. The next call finds out.
     host.commit(batch).await?;
+
     // The member never saw this node's partial. Send it the result before answering the client, so that a second
     // machine has it. The member also gets the audit log position with which it can detect a rollback of this node.
     let bytes = result.encode_to_vec();
@@ -160,16 +170,21 @@ async fn in_two_calls(
     let key = &sign_request.intent().key;
     let presignature = own_vote.binding();
     let votes = own_vote.ballot.non_signer_votes();
+
     let unreleased = compute(host, inputs, || own_vote.accept(inputs, offer)?.partial(inputs, host.now())).await?;
     if host.is_banned(key, peer) {
         return Err(abandon(host, inputs, &SessionError::Banned { peer: peer.clone() }).await);
     }
+
     let stage = host.begin_stage("exchange");
     // From here on, the attempt must not be abandoned: even a commit that reports an error may be on disk.
     host.commit(unless_frozen(unreleased.batch(&inputs.boot, host.now()), key)).await?;
+    // Another session may have banned the peer during the write.
     if host.is_banned(key, peer) {
         return Err(fail(host, inputs, &SessionError::Banned { peer: peer.clone() }, false).await);
     }
+
+    // The partial signature is on disk, and may now be sent (invariant 5).
     let released = unreleased.persisted();
     let exchange = PartialExchange { presignature, votes, partial: released.partial.clone() };
     let response = host.exchange_partials(peer, exchange).await;
@@ -178,6 +193,7 @@ async fn in_two_calls(
         Ok(result) => result,
         Err(error) => return Err(fail(host, inputs, &error, false).await),
     };
+
     let _stage = host.begin_stage("record");
     host.commit(unless_frozen(result::complete_batch(sign_request, &result, &inputs.boot, host.now()), key)).await?;
     let bytes = result.encode_to_vec();
@@ -238,6 +254,7 @@ async fn fail(host: &impl LeaderHost, inputs: &SignInputs, error: &SessionError,
         Ok(refusal) => refusal,
         Err(write_error) => return write_error.into(),
     };
+
     let mut suspects: Vec<_> = inputs.members.others().map(|(_, peer)| peer.clone()).collect();
     // This node has just written, so a storage failure is the peer's. Exclude the peer from the next attempt.
     if refusal.reason == Reason::Storage {

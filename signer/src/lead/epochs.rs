@@ -37,6 +37,7 @@ pub(super) fn check_former_holders(
         if failed.is_empty() || report_count >= record.blocking_set_size() {
             continue;
         }
+
         if failed.iter().any(|(_, why)| why.reason == Reason::RequestIdConflict) {
             return Err(Reason::RequestIdConflict.into());
         }

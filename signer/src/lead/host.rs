@@ -34,7 +34,6 @@ pub trait LeaderHost: Host {
 
     /// Locks a request, waiting for any task that holds the lock.
     async fn lock(&self, intent: &Intent) -> Self::Guard;
-    /// Waits.
     async fn pause(&self, time: Duration);
 
     /// Runs `admit`, with the approvals stored on this node if the request needs any. Logs a refusal, unless `inquiry`

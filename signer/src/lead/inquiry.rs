@@ -58,21 +58,25 @@ pub(super) async fn ask_holders(
     // A client must learn nothing about another tenant's key.
     let key = host.key(&intent.key).filter(|(record, _)| record.tenant == intent.tenant);
     let Some((record, state)) = key.filter(|_| intent.action == Action::Sign) else { return Ok(Finding::NotSigned) };
+
     let mut missing: BTreeSet<NodeName> = record.participants.iter().cloned().collect();
     // Former holders do not count, but may be the only nodes that have the result.
     let mut peers = missing.clone();
     peers.extend(host.former_holders(intent)?.into_iter().flat_map(|former| former.participants));
     peers.retain(|peer| peer != host.name() && !host.is_fenced(peer));
+
     let mut calls = Vec::new();
     for node in std::iter::once(host.name().clone()).chain(peers) {
         calls.push(Box::pin(ask(host, node, verified, record.epoch)));
     }
+
     let mut doubters = BTreeSet::new();
     // Fewer than t holders cannot have signed by themselves.
     while missing.len() >= usize::from(record.threshold.t()) {
         if calls.is_empty() {
             return Ok(Finding::Doubt(format!("no conclusive answer came from {}", join_names(&missing))));
         }
+
         let ((node, answer), _, others) = select_all(calls).await;
         calls = others;
         match answer {
@@ -94,6 +98,7 @@ pub(super) async fn ask_holders(
             Ok(Outcome::Unknown) | Err(_) => {}
         }
     }
+
     if doubters.is_empty() {
         return Ok(Finding::NotSigned);
     }
@@ -127,6 +132,7 @@ async fn store(
         Ok(None) => host.log_received(request.verified(), origin).await,
         Err(refusal) => Err(refusal),
     };
+
     match registered {
         Ok(()) => adopt(host, request, result).await,
         Err(refusal) if is_denial(&refusal) => Ok(result),

@@ -31,6 +31,7 @@ pub(super) async fn collides_with_early_vote(
     else {
         return false;
     };
+
     let mut checks = Vec::new();
     for owner in other_owners(host.name(), permit, reservations) {
         if !members.contains(&owner) && is_ready(host, &sign_request.intent().key, &owner) {

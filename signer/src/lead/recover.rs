@@ -41,6 +41,7 @@ pub(super) async fn choose_next_step(
     {
         return Err(Reason::RequestIdConflict.into());
     }
+
     let bundle = host.bundle();
     let former_records = host.former_holders(sign_request.intent())?;
     let holders: BTreeSet<_> =
@@ -48,6 +49,7 @@ pub(super) async fn choose_next_step(
     let others = holders.into_iter().filter(|p| *p != host.name() && bundle.roster().node(p).is_some());
     let others: Vec<_> = others.cloned().collect();
     let responses = host.request_reports(&others, sign_request.verified()).await;
+
     let holders_check = check_former_holders(host, &former_records, &others, &responses);
     let is_peer_busy =
         responses.iter().any(|response| response.as_ref().is_err_and(|r| r.reason == Reason::Contention));
@@ -66,12 +68,15 @@ pub(super) async fn choose_next_step(
         if let Some(result) = response.result.filter(|result| verify_result(host, sign_request, result).is_ok()) {
             return Ok(RecoveryState::Completed(result));
         }
+        // A report counts only with the promise or certificate that proves it (section 10.3 of the specification).
         reports.extend(
             response.attempts.into_iter().filter(|report| is_proved(report, peer, sign_request, bundle.roster())),
         );
     }
+
     check_not_archived(host, sign_request, &reports, &archived_at)?;
     holders_check?;
+
     if let Some(search) = budget_search {
         match reports.iter().max_by_key(|report| report.vote.attempt) {
             Some(latest) => search.note_earlier(latest.vote.reservations.clone()),
@@ -79,6 +84,7 @@ pub(super) async fn choose_next_step(
             None => {}
         }
     }
+
     Ok(RecoveryState::Next(match next_action_without(reports, uncombinable) {
         // The attempt is in doubt because a member cannot store its promise. `IN_DOUBT` would suggest that it is
         // unreachable.
@@ -103,6 +109,7 @@ fn check_not_archived(
 ) -> Result<(), Refusal> {
     let Some(peer) = archived_at.first() else { return Ok(()) };
     let intent = sign_request.intent();
+
     let may_be_signed = match next_action(reports) {
         RecoveryAction::InDoubt { .. } => true,
         RecoveryAction::Combine { .. } => false,
@@ -110,9 +117,11 @@ fn check_not_archived(
             host.inherited_request(intent)?.is_some_and(|inherited| inherited.has_used_attempt(attempt))
         }
     };
+
     if !may_be_signed {
         return Ok(());
     }
+
     let id = intent.request_id;
     let detail = format!("{peer} reports that the request was signed and archived; see `tally request proof {id}`");
     Err(Refusal::new(Reason::InDoubt).with("node", peer.as_str()).with("detail", detail))
@@ -126,6 +135,7 @@ pub(super) async fn result_despite_conflict(host: &impl LeaderHost, verified: &V
     if rows.is_empty() || !rows.iter().all(|row| matches!(row.state, AttemptState::Abandoned(_))) {
         return None;
     }
+
     let (record, state) = host.key(&verified.intent().key)?;
     let sign_request = admit::decode_sign_request(verified.clone(), Some((&*record, state))).ok()?;
     let others: Vec<_> = record.participants.iter().filter(|holder| *holder != host.name()).cloned().collect();
@@ -167,6 +177,7 @@ pub(super) async fn finish(
         &sign_request.intent().key,
     ))
     .await?;
+
     let bytes = result.encode_to_vec();
     host.announce(Audience::All, sign_request, &bytes);
     Ok(bytes)

@@ -22,10 +22,12 @@ pub(super) async fn exist(host: &impl LeaderHost, permit: &Permit) -> bool {
     let mut others = request.record().participants.clone();
     others.retain(|holder| holder != host.name() && is_ready(host, &request.intent().key, holder));
     let responses = host.request_reports(&others, request.verified()).await;
+
     let has_rival = responses.iter().any(|response| match response {
         Ok(reports) => reports.result.is_some() || !reports.attempts.is_empty(),
         Err(refusal) => refusal.reason == Reason::Contention,
     });
+
     if !has_rival {
         host.holds().leaders.note_asked(request.intent(), host.now());
     }

@@ -18,12 +18,14 @@ pub(super) async fn check_quorum_reachable(host: &impl LeaderHost, permit: &Perm
     if permit.charges().is_empty() {
         return Ok(());
     }
+
     let bundle = host.bundle();
     let quorum = Quorum::for_roster(bundle.roster());
     let reachable = reachable_voters(host, &quorum);
     if quorum.is_reached_by(&reachable) {
         return Ok(());
     }
+
     let voters = quorum.voters();
     let unreachable: Vec<_> = voters.difference(&reachable).cloned().collect();
     host.probe(&unreachable).await;
@@ -31,6 +33,7 @@ pub(super) async fn check_quorum_reachable(host: &impl LeaderHost, permit: &Perm
     if quorum.is_reached_by(&reachable) {
         return Ok(());
     }
+
     let names: Vec<_> = voters.difference(&reachable).map(NodeName::as_str).collect();
     Err(Refusal::new(Reason::Voters)
         .with("node", names.join(","))
@@ -59,17 +62,20 @@ pub(super) async fn collect_votes(
     if voters.is_empty() {
         return Ok(());
     }
+
     let body = ballot.body().to_bytes();
     let mut requests = Vec::new();
     let mut conflicts = Vec::new();
     for voter in &voters {
         requests.push(Box::pin(host.request_vote(voter.clone(), permit, &body)));
     }
+
     while !requests.is_empty() && !ballot.missing_voters().is_empty() {
         let (response, index, others) = select_all(requests).await;
         // `select_all` removes the finished request in the same way.
         let voter = voters.swap_remove(index);
         requests = others;
+
         let why = match read_vote(&voter, response).map(|vote| ballot.add(&voter, vote, roster)) {
             Ok(Ok(())) => continue,
             Ok(Err(_)) => Refusal::new(Reason::Voters),
@@ -78,6 +84,7 @@ pub(super) async fn collect_votes(
                 no_vote.why
             }
         };
+
         if !ballot.record_refusal(voter) {
             let names: Vec<_> = ballot.refusing_voters().map(NodeName::as_str).collect();
             let why = if why.reason == Reason::Voters { why.with("node", names.join(",")) } else { why };

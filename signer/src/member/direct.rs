@@ -25,17 +25,24 @@ pub(super) async fn reply<S>(
         return Err(Refusal::new(Reason::ProtocolViolation)
             .with("detail", "this request needs a signing session and cannot be signed in one call"));
     }
+
     let now = host.now();
     let vote = || {
         let (own_vote, batch) = DirectVote::new(&inputs, presigned, now);
         Ok((own_vote.offer(&inputs), own_vote.accept(&inputs, leader_offer)?, batch))
     };
+
+    // Under a limit, the two signers' votes need not be a quorum. The partial signature therefore waits for the second
+    // call, which brings the other votes (invariant 19).
     if inputs.reserved.reservations().is_some() {
         let (offer, votes, batch) = compute(host, &inputs, false, vote).await?;
         commit_vote(host, origin, &inputs, batch).await?;
         host.pool().waiting.insert(Box::new(WaitingAttempt { inputs, votes, voted_at: host.now() }));
         return Ok(ProposalResponse::Voted(Box::new(offer)));
     }
+
+    // The two votes are the whole certificate. Neither this node's vote nor its partial signature is sent before both
+    // are on disk (invariant 5, and section 10.2 of the specification).
     let sign = || {
         let (offer, votes, batch) = vote()?;
         let unreleased = votes.partial(&inputs, now)?;
@@ -69,10 +76,13 @@ pub async fn exchange_partials(
     let has_ended = || {
         Refusal::new(Reason::SessionAborted).with("round", STAGE).with("detail", "the attempt has ended on this node")
     };
+
+    // The attempt is removed before any check, so that its presignature serves only one call (invariant 6).
     let waiting = host.pool().waiting.take(leader, exchange.presignature, host.now()).ok_or_else(has_ended)?;
     let WaitingAttempt { inputs, mut votes, .. } = *waiting;
     let sign_request = inputs.reserved.permit().subject();
     let _guard = host.try_lock(sign_request.intent()).ok_or(Reason::Contention)?;
+
     // The request was unlocked between the calls, so another leader may have made this node abandon the attempt.
     let attempts = host.attempts(sign_request.intent())?;
     if !attempts.last().is_some_and(|row| row.attempt == inputs.attempt && matches!(row.state, AttemptState::Voted(_)))
@@ -80,6 +90,7 @@ pub async fn exchange_partials(
         return Err(has_ended());
     }
     check_may_answer(host, &inputs)?;
+
     let now = host.now();
     let sign = || {
         count_votes(&mut votes.ballot, &inputs, exchange.votes)?;
@@ -88,6 +99,8 @@ pub async fn exchange_partials(
         Ok((unreleased, batch))
     };
     let (unreleased, batch) = compute(host, &inputs, true, sign).await?;
+
+    // The partial signature and the result are on disk before the leader gets the partial (invariant 5).
     host.commit(batch).await?;
     check_may_answer(host, &inputs)?;
     Ok(ExchangedPartial { key: sign_request.intent().key.clone(), partial: unreleased.persisted().partial })
@@ -100,14 +113,17 @@ fn count_votes(ballot: &mut Ballot, inputs: &SignInputs, votes: Vec<SignedMessag
     if votes.len() > ballot.missing_voters().len() {
         return Err(violation("unexpected forwarded votes"));
     }
+
     let signers_votes = ballot.signer_votes();
     for vote in votes {
         ballot.add_forwarded(vote, inputs.bundle.roster()).map_err(|bad| violation(&bad.to_string()))?;
     }
+
     // The result contains the signers' votes, and must have the same bytes on both signers.
     if ballot.signer_votes() != signers_votes {
         return Err(violation("unexpected forwarded votes"));
     }
+
     if ballot.is_complete() { Ok(()) } else { Err(violation("too few votes for the limits that apply")) }
 }
 

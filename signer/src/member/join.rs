@@ -21,9 +21,8 @@ use tally_mpc::Presigned;
 /// A leader's proposal for a request, unchecked.
 #[derive(Debug, Clone)]
 pub struct Proposal {
-    /// The session.
+    /// Routes the session's messages. It is not the session ID, which each member computes itself.
     pub session: SessionKey,
-    /// The attempt's number.
     pub attempt: Attempt,
     /// [`SignerSet::to_bytes`].
     pub signers: Vec<u8>,
@@ -65,9 +64,7 @@ pub enum ProposalResponse<S = ()> {
 pub struct JoinedSession<H: Host> {
     /// The request lock and the hold on its limit budget. Keep both until the session ends.
     pub guards: (H::Guard, Hold),
-    /// The session's inbox.
     pub inbox: H::Inbox,
-    /// The session's inputs.
     pub inputs: SignInputs,
     /// Its presignature, if that was made ahead of time.
     pub presigned: Option<Presigned>,
@@ -88,6 +85,7 @@ pub async fn join<H: Host>(
     if let Some(result) = host.stored_result(verified)? {
         return Ok(ProposalResponse::Completed(result));
     }
+
     let intent = verified.intent();
     let origin = IntentSender::Peer(leader.clone());
     let guard = host.try_lock(intent).ok_or(Reason::Contention)?;
@@ -96,6 +94,9 @@ pub async fn join<H: Host>(
         return Ok(ProposalResponse::Completed(result));
     }
     host.check_not_cancelled(intent)?;
+
+    // This node decides for itself (invariant 1). The proposed signers and reservations are checked against its own key
+    // record and charges.
     let admitted =
         admit_locally(host, verified.clone(), host.key(&intent.key).as_ref(), &host.bundle()).and_then(|permit| {
             let (members, signers) = read_signer_set(host, &leader, permit.subject().record(), &proposal.signers)?;
@@ -106,20 +107,27 @@ pub async fn join<H: Host>(
         Ok(admitted) => admitted,
         Err(refusal) => return Err(host.log_refusal(verified, &origin, refusal).await),
     };
+
     if reserved.reservations().is_some() {
         host.holds().leaders.note_other(intent, host.now());
     }
+
+    // A new attempt needs proof that the earlier ones in which this node voted can never complete. The request could
+    // otherwise get two signatures (invariant 8, and section 10.3 of the specification).
     let permit = reserved.permit();
     let sign_request = permit.subject();
     let Proposal { attempt, abandonments, .. } = proposal;
     check_inherited_attempts(host, sign_request, *attempt, abandonments)?;
     check_attempt(&host.attempts(intent)?, *attempt, sign_request, abandonments, host.bundle().roster())?;
+
+    // A conflict that is found here costs no vote. The store enforces the limit later, when it writes the vote.
     let conflicts =
         buckets::find_conflicts(host.buckets(), &permit.claimant(), permit.charges(), reserved.reservations())?;
     if !conflicts.is_empty() {
         return Ok(ProposalResponse::Conflict(conflicts));
     }
     let hold = host.holds().try_hold(&permit.claimant(), reserved.reservations()).ok_or(Reason::Contention)?;
+
     let record = permit.subject().record();
     let share = host.share(record).await?;
     // A leader that has given up meanwhile would not answer in the session.
@@ -127,12 +135,15 @@ pub async fn join<H: Host>(
     let boot = host.boot().clone();
     let bundle = host.bundle();
     let pairings = host.pairings();
+
+    // The presignature leaves the pool before its seed is revealed, and never returns (invariant 6).
     let presigned = proposal.pooled_presignature.as_ref().filter(|_| permit.subject().jobs().count() == 1).and_then(
         |pooled_presignature| {
             let scope = PoolScope::new(record, bundle.ecdsa_engine(), &leader, &members);
             host.pool().take(&scope, pooled_presignature.presignature, host.now())
         },
     );
+
     let inputs =
         SignInputs { reserved, share, pairings, boot, bundle, members, signers, attempt: proposal.attempt, leader };
     match (proposal.pooled_presignature.clone(), presigned) {
@@ -158,6 +169,7 @@ async fn open_session<H: Host>(
 ) -> Result<H::Inbox, Refusal> {
     let permit = inputs.reserved.permit();
     crate::approval::check_after_restore(permit.subject().intent(), host.restored_at())?;
+
     let mut inbox = host.open_inbox(session, &inputs.members)?;
     let marker_write = if generates_presignatures {
         let key = (permit.subject().record(), inputs.bundle.ecdsa_engine());
@@ -165,6 +177,7 @@ async fn open_session<H: Host>(
     } else {
         None
     };
+
     host.commit_permit(permit, origin, host.permit_batch(permit, origin, Vec::from_iter(marker_write))).await?;
     host.store_approvals(permit).await?;
     check_still_active(host, permit).map(|()| inbox)
@@ -189,8 +202,10 @@ pub(crate) fn read_signer_set(
     let parties: Vec<PartyIndex> =
         signers.iter().map(|p| PartyIndex::new(*p)).collect::<Result<_, _>>().map_err(|_| range_error())?;
     let set = SignerSet::new(record.threshold, &parties).map_err(|_| range_error())?;
+
     let me = record.party(host.name()).filter(|p| set.contains(*p)).ok_or_else(range_error)?;
     record.party(leader).filter(|p| set.contains(*p)).ok_or_else(range_error)?;
+
     let names: BTreeMap<_, _> = set.iter().filter_map(|p| Some((p, record.node(p)?.clone()))).collect();
     if let Some(fenced) = names.values().find(|n| host.is_fenced(n)) {
         return Err(Refusal::new(Reason::RolledBack).with("peer", fenced.as_str()));
@@ -198,5 +213,6 @@ pub(crate) fn read_signer_set(
     if let Some(banned) = names.values().find(|n| host.is_banned(&record.name, n)) {
         return Err(Refusal::new(Reason::PeerBanned).with("peer", banned.as_str()));
     }
+
     Ok((Members::new(me, names), set))
 }

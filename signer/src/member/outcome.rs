@@ -37,10 +37,12 @@ pub fn outcome(host: &impl Host, verified: &VerifiedIntent, epoch: Epoch) -> Res
             _ => return Err(refusal),
         },
     }
+
     let inherited = host.inherited_request(intent)?;
     if has_open_attempt || inherited.as_ref().is_some_and(|inherited| inherited.may_be_signed()) {
         return Ok(Outcome::MayBeSigned);
     }
+
     // The intent's times prove nothing, because a retry may have a new intent under an old ID.
     let may_have_forgotten = host.restored_at().is_some();
     // In another epoch, the leader may be counting the wrong holders.

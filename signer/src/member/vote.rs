@@ -1,4 +1,5 @@
-//! Answers a leader that asks this node to vote on a limit without taking part in the signature.
+//! Answers a leader that asks this node to vote on a limit without taking part in the signature. Such votes complete
+//! the quorum that [a limit needs](crate::reservations), because the signers alone may be too few.
 
 use super::{admit_locally, check_attempt_number};
 use crate::approval::unless_rejected;
@@ -35,6 +36,7 @@ pub fn begin_vote<H: Host>(host: &H, verified: &VerifiedIntent, body: &[u8]) -> 
     let fits = |body: &VoteBody| body.reservations.as_ref().is_none_or(|all| all.fit(verified.edition()));
     let body = VoteBody::from_bytes(body).ok().filter(fits).ok_or_else(|| Refusal::malformed("vote"))?;
     check_attempt_number(body.attempt)?;
+
     let guard = host.try_lock(verified.intent()).ok_or(Reason::Contention)?;
     if host.stored_result(verified)?.is_some() {
         return Err(Reason::Contention.into());
@@ -58,12 +60,15 @@ pub async fn vote<H: Host>(
     let intent = verified.intent();
     let origin = IntentSender::Peer(leader);
     let received_at = host.received_at();
+
+    // This node admits the request and computes its charges itself, as a signer does (invariant 1).
     let admitted = admit_locally(host, verified.clone(), key.as_ref(), &host.bundle());
     let checked_vote = match admitted.and_then(|permit| check_vote_request(permit, body, host.name(), received_at)) {
         Ok(checked_vote) => checked_vote,
         Err(refusal) => return Err(host.log_refusal(verified, &origin, refusal).await),
     };
     host.holds().leaders.note_other(intent, host.now());
+
     let permit = checked_vote.permit();
     let conflicts = buckets::find_conflicts(
         host.buckets(),
@@ -74,16 +79,21 @@ pub async fn vote<H: Host>(
     if !conflicts.is_empty() {
         return Ok(VoteOutcome::Conflict(conflicts));
     }
+
     if !permit.approvals().is_empty() {
         // The store accepts approvals only for a known request, and this one may be new to this node.
         host.commit_permit(permit, &origin, host.permit_batch(permit, &origin, Vec::new())).await?;
         host.store_approvals(permit).await?;
     }
+
     // Otherwise the decision and the vote share one write batch, so that a voter waits for the disk only once.
     let (vote, vote_batch) = checked_vote.vote(host.boot(), host.now());
     let mut batch = host.permit_batch(permit, &origin, Vec::new());
     batch.writes.extend(vote_batch.writes);
     batch.log_entries.extend(vote_batch.log_entries);
+
+    // This commit enforces the limit: the store refuses it if another request has taken any of the ranges, even since
+    // the check above (invariant 19). The vote is returned only afterwards (invariant 5).
     host.commit_permit(permit, &origin, unless_rejected(unless_frozen(batch, &intent.key), intent)).await?;
     Ok(VoteOutcome::Vote(vote))
 }

@@ -1,5 +1,28 @@
 //! This node's single vote for a signing attempt, including its limit reservations, and the quorum certificate that
-//! such votes form. S is the attempt's set of signers.
+//! such votes form. S is the attempt's set of t signers, which are its *members*.
+//!
+//! # Why a signature needs every member's vote
+//!
+//! A signature combines the partial signatures of all members. Fewer than t holders of a key are assumed to be
+//! malicious, so at least one member is honest. That member computes its partial signature only from a
+//! [`CertifiedVote`] ([`release::compute`](crate::release::compute)). Only [`Ballot::close`] creates one, and only if
+//! every member has signed exactly the same [`VoteBody`] as this node.
+//!
+//! The rule has three purposes (sections 10.1 to 10.3 of the specification):
+//!
+//! - A node builds its vote from its own permit ([`vote_body`]). Every honest member has therefore decoded the request
+//!   and evaluated the policy itself, and the leader cannot decide for it (invariant 1).
+//! - The vote names the digest, S and the one-time material. All honest members therefore use that material for the
+//!   same digest, and for no other (invariant 6).
+//! - A node votes once in an attempt, and its vote is on disk before it is sent ([`vote`]). Any two signer sets share a
+//!   node, because 2t > n. If that node is honest, two sets cannot both certify one attempt (invariant 7). That
+//!   node joins a later attempt only if the earlier one can never complete, so the request has at most one signature
+//!   (invariant 8).
+//!
+//! A malicious node in two signer sets can vote in both. One request ID can then get two signatures, but an honest
+//! member has permitted each of them.
+//!
+//! If a velocity limit applies, a quorum of all nodes must vote as well. [`reservations`](super) says why.
 
 use crate::approval;
 use crate::boot::BootIdentity;
@@ -16,13 +39,11 @@ use tally_ports::store::{AttemptId, Write, WriteBatch};
 /// The data that a session adds to a permit, so that it can be voted for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionBinding {
-    /// The attempt number.
     pub attempt: Attempt,
     /// Nodes of S, in the order of their party index.
     pub signers: Vec<NodeName>,
     /// The hash that identifies the session's presignatures (its one-time material).
     pub nonce_binding: Digest,
-    /// Session id.
     pub session: Digest,
 }
 
@@ -49,8 +70,9 @@ pub fn vote_body(reserved: &ReservedPermit, binding: &SessionBinding) -> VoteBod
     }
 }
 
-/// Signs the vote, and returns the write batch that must be durable before the vote is sent. The store refuses the
-/// whole batch if another request holds any of the reserved ranges.
+/// Signs the vote, and returns the write batch that must be durable before the vote is sent (invariant 5). The store
+/// refuses the whole batch if this node has cast another vote in the attempt (invariant 7), or has granted any of the
+/// reserved ranges to another claimant within the horizon (invariant 19).
 pub fn vote(body: &VoteBody, boot: &BootIdentity, now: UnixMillis) -> (SignedMessage, WriteBatch) {
     use prost::Message as _;
     let (message, mut batch) = repeatable_vote(body, boot, now);
@@ -110,12 +132,10 @@ pub struct CertifiedVote {
 }
 
 impl CertifiedVote {
-    /// The certified content.
     pub fn body(&self) -> &VoteBody {
         &self.body
     }
 
-    /// The votes.
     pub fn certificate(&self) -> &QuorumCertificate {
         &self.certificate
     }
@@ -156,6 +176,7 @@ impl Ballot {
         if voter != *from {
             return Err(BadVote::WrongSigner);
         }
+
         self.count(voter, &peer_body, vote)
     }
 
@@ -169,11 +190,14 @@ impl Ballot {
     }
 
     fn count(&mut self, voter: NodeName, peer_body: &VoteBody, vote: SignedMessage) -> Result<(), BadVote> {
+        // Only identical votes count, so a certificate shows that its voters agree on every field.
         if *peer_body != self.body {
             let VoteBody { intent_digest, nonce_binding, .. } = peer_body.clone();
             let with_excusable_differences = VoteBody { intent_digest, nonce_binding, ..self.body.clone() };
             return Err(BadVote::Differs { self_contradictory: *peer_body != with_excusable_differences });
         }
+
+        // The votes are keyed by voter, so no voter counts twice. Its later vote replaces its earlier one.
         self.votes.insert(voter, vote);
         Ok(())
     }
@@ -235,15 +259,21 @@ impl Ballot {
         if !self.is_complete() {
             return Err(BallotError::Missing);
         }
+
+        // The horizon allows for the certificate's lifetime and no more. A later signature could share a window with
+        // the next request that reserves the same ranges (invariant 19).
         if !self.body.reservations.as_ref().is_none_or(|reservations| reservations.is_valid_at(now)) {
             return Err(BallotError::Expired);
         }
+
+        // The votes of S come first and in a fixed order, because they become part of the result (invariant 8).
         let mut votes: Vec<_> = self.body.signers.iter().filter_map(|signer| self.votes.remove(signer)).collect();
         votes.extend(self.votes.into_values());
         Ok((self.body, QuorumCertificate { votes }))
     }
 
-    /// Whether all needed votes are there.
+    /// Whether every member of S has voted, and also a quorum of all nodes if the vote reserves budget. Neither
+    /// condition replaces the other: S may be smaller than a quorum, and a quorum may lack a member of S.
     pub fn is_complete(&self) -> bool {
         let voted = self.votes.keys().cloned().collect();
         self.missing_signers().is_empty() && (self.body.reservations.is_none() || self.quorum.is_reached_by(&voted))

@@ -52,12 +52,14 @@ pub fn reserve(
 ) -> Result<ReserveOutcome, Refusal> {
     // Load uncached buckets first, because the search below locks all other requests out of the holds.
     budget_search.charges().try_for_each(|charge| buckets.with_ledger(charge.bucket, |_| ()))?;
+
     let mut refused = None;
     let placement = holds.reserve(claimant, |others| {
         let placement =
             search(buckets, claimant, budget_search, |bucket| others.in_bucket(bucket).collect(), now(), rng);
         placement.map_err(|refusal| refused = Some(refusal)).ok()?.ok()
     });
+
     match (placement, refused) {
         (Some((reservations, hold)), _) => Ok(ReserveOutcome::Reserved(reservations, hold)),
         (None, Some(refusal)) => Err(refusal),
@@ -89,6 +91,7 @@ fn search<R: Rng>(
             Ok(budget.view(ledger, claimant, search, held.iter().copied(), rng).or_previous(earlier))
         })?
     };
+
     budget_search.find_budget(view, now, rng)
 }
 
@@ -120,12 +123,14 @@ pub fn exhausted_refusal(
         available_at = available_at
             .max(buckets.with_budget(charge, now, |ledger, budget| budget.available_at(ledger, claimant, charge))?);
     }
+
     let seconds = available_at.0.saturating_sub(now.0).div_ceil(1_000);
     // If this node's records show free budget, peers know of more reservations, whose expiry is unknown here.
     Ok(Refusal::over_limit(exhausted.limit, (seconds > 0).then_some(seconds)))
 }
 
-/// Returns the reservations known to this node that conflict with the given ones.
+/// Returns the reservations known to this node that conflict with the given ones. The answer saves work and guides the
+/// leader's next search. It does not enforce the limit, because the store checks again when it writes the vote.
 ///
 /// # Errors
 /// `CLOCK_SKEW` or `VELOCITY_LIMIT` if no other range would be accepted either; those of [`LimitBuckets`].
@@ -136,6 +141,7 @@ pub fn find_conflicts(
     reservations: Option<&Reservations>,
 ) -> Result<Vec<BucketConflict>, Refusal> {
     let Some(reservations) = reservations else { return Ok(Vec::new()) };
+
     let charges: BTreeMap<_, _> = charges.iter().map(|charge| (charge.bucket, charge)).collect();
     let mut conflicts: Vec<BucketConflict> = Vec::new();
     for reservation in reservations.buckets() {
@@ -146,6 +152,7 @@ pub fn find_conflicts(
             find_conflict(claimant, reservation, reservations.issued_at(), ledger)
         })??);
     }
+
     let ranges_max = ALL_REPORTED_RANGES_MAX / conflicts.len().max(1);
     conflicts.iter_mut().for_each(|conflict| conflict.taken.truncate(ranges_max));
     Ok(conflicts)

@@ -19,7 +19,6 @@ const EXPIRIES_MAX: usize = 1024;
 /// One request's search for free budget in one limit bucket.
 #[derive(Debug, Clone, Copy)]
 pub struct BucketSearch<'a> {
-    /// The charge that needs budget.
     pub charge: &'a Charge,
     /// The partition of the bucket to search first.
     pub preferred_partition: Option<Interval>,
@@ -135,6 +134,7 @@ impl FreeBudget {
     ) -> BucketView {
         let charge = search.charge;
         let excluded = merged(held.chain(search.reported_ranges.iter().copied()).collect());
+
         // Use the request's own latest reservation, or else the latest one for the same effect.
         let own_latest = ledger.claimant_reservations(claimant).max_by_key(|v| {
             if v.claimant == *claimant { (true, v.sequence.into()) } else { (false, v.last_issued_at.0) }
@@ -146,11 +146,13 @@ impl FreeBudget {
             reservation.intervals.iter().all(is_free)
                 && BucketReservation::new(charge, reservation.intervals.clone()).is_ok()
         });
+
         BucketView {
             gaps: self.gaps.candidates(&self.own_ranges(ledger, claimant), &excluded, search.preferred_partition, rng),
             previous: previous.map(|reservation| reservation.intervals.clone()),
             replaced: match own_latest {
-                // A new price changes the charge of a retried request. It reuses its ranges instead of blocking two sets.
+                // A new price changes the charge of a retried request. It reuses its ranges instead of blocking two
+                // sets.
                 Some(reservation) if reservation.claimant != *claimant || reservation.units() != charge.amount => {
                     self.own_ranges(ledger, claimant).into_iter().flat_map(|range| subtract(range, &excluded)).collect()
                 }
@@ -165,6 +167,7 @@ impl FreeBudget {
     pub fn available_at(&mut self, ledger: &BucketLedger, claimant: &Claimant, charge: &Charge) -> UnixMillis {
         let mut freed = self.own_ranges(ledger, claimant);
         freed.iter().for_each(|range| self.gaps.mark_free(*range));
+
         let mut at = self.at;
         let mut expiries = self.expiries.iter().copied().peekable();
         for _ in 0..EXPIRIES_MAX {
@@ -185,6 +188,8 @@ impl FreeBudget {
                 }
             }
         }
+
+        // The forecast must leave the gaps as it found them.
         freed.iter().for_each(|range| self.gaps.reserve(*range));
         at
     }
@@ -225,10 +230,12 @@ pub(super) fn subtract(range: Interval, taken: &[Interval]) -> Vec<Interval> {
     let first = taken.partition_point(|t| t.to() <= range.from());
     let mut remainder = Vec::new();
     let mut from = range.from();
+
     for taken in taken.iter().skip(first).take_while(|t| t.from() < range.to()) {
         remainder.extend(Interval::new(from, taken.from()));
         from = taken.to();
     }
+
     remainder.extend(Interval::new(from, range.to()));
     remainder
 }

@@ -83,11 +83,13 @@ impl Holds {
     ) -> Option<(Option<Reservations>, Hold)> {
         let mut held = self.lock();
         let reservations = choose(&OtherHolds { claimant, held: &held })?;
+
         let buckets = reservations.as_ref().map(Reservations::buckets).unwrap_or_default();
         for bucket in buckets {
             let ranges = bucket.intervals().iter().map(|i| (claimant.clone(), *i));
             held.entry(bucket.bucket()).or_default().extend(ranges);
         }
+
         let buckets = buckets.iter().map(tally_domain::BucketReservation::bucket).collect();
         Some((reservations, Hold { holds: self.clone(), claimant: claimant.clone(), buckets }))
     }
@@ -114,6 +116,7 @@ impl Hold {
         if self.buckets.iter().filter_map(suspended_at).any(|at| at.0.abs_diff(now.0) < SUSPENSION_MS) {
             return false;
         }
+
         early.in_progress.push((self.claimant.clone(), reservations.clone()));
         true
     }
@@ -138,6 +141,7 @@ impl Drop for Hold {
         if self.buckets.is_empty() {
             return;
         }
+
         self.holds.early_votes.lock().in_progress.retain(|(claimant, _)| *claimant != self.claimant);
         let mut held = self.holds.lock();
         for bucket in &self.buckets {

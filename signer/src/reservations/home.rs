@@ -6,7 +6,8 @@
 //! [`HomeReservation`] adds reservations for exactly these charges. [`Clearance`] is the permission to start.
 //!
 //! All work that a home node does for a client goes through [`decide_home`], and starts only with the resulting
-//! [`Clearance`].
+//! [`Clearance`] (invariant 4). The [argument for limits](super) therefore holds for an honest home node. The votes do
+//! not stop a home node's operator from using its HSM directly.
 
 use crate::approval::{self, ApprovalQuery, PermittedBy};
 use crate::boot::BootIdentity;
@@ -80,6 +81,7 @@ fn charged_work(
     let intent = verified.intent();
     let charges = charges(bundle, request)
         .map_err(|over| Refusal::over_limit(over.limit().clone(), None).with("detail", over.to_string()))?;
+
     let task = HomeTask {
         tenant: intent.tenant.clone(),
         request_id: intent.request_id,
@@ -91,12 +93,12 @@ fn charged_work(
         approvals: approval::digests(&permitted_by.approvals),
         exclusion_key: None,
     };
+
     let buckets = if charges.is_empty() { Vec::new() } else { buckets(bundle, request) };
     Ok(HomeWork { task, charges, buckets, approvals: permitted_by.approvals })
 }
 
 impl HomeWork {
-    /// The work itself.
     pub fn task(&self) -> &HomeTask {
         &self.task
     }
@@ -106,7 +108,6 @@ impl HomeWork {
         &self.approvals
     }
 
-    /// Its charges on limits.
     pub fn charges(&self) -> &[Charge] {
         &self.charges
     }
@@ -171,9 +172,12 @@ impl HomeWork {
         if self.task.home != *from {
             return Err(violation("only the key's home node may request votes for this operation"));
         }
+
         let reservations =
             requested.reservations.clone().ok_or_else(|| violation("the requested vote has no limit reservation"))?;
         let reservation = self.reserve(requested.attempt, reservations, now)?;
+
+        // Only the attempt and the reservations come from the home node. This node computes the rest (invariant 1).
         if reservation.body == *requested {
             Ok(reservation)
         } else {
@@ -264,7 +268,6 @@ pub struct CertifiedHomeWork {
 }
 
 impl CertifiedHomeWork {
-    /// The votes.
     pub fn certificate(&self) -> &QuorumCertificate {
         &self.certificate
     }
@@ -279,7 +282,7 @@ impl CertifiedHomeWork {
         WriteBatch { writes: vec![write], log_entries: vec![entry] }
     }
 
-    /// Returns the permission to start. Call it only once the write batch is durable.
+    /// Returns the permission to start. Call it only once the write batch is durable (invariant 5).
     pub fn into_clearance(self) -> Clearance {
         Clearance { task: self.task }
     }

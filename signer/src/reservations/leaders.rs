@@ -47,6 +47,7 @@ impl Leaders {
         let mut pairs = self.0.lock();
         let pair = pair(intent);
         let leadership = change(pairs.remove(&pair));
+
         if pairs.len() >= PAIRS_MAX {
             pairs.clear();
         }

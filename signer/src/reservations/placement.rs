@@ -28,9 +28,7 @@ const GIVE_WAY_MAX: u8 = 5;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("limit {limit} has too little budget left")]
 pub struct BudgetExhausted {
-    /// The limit.
     pub limit: LimitId,
-    /// The bucket.
     pub bucket: BucketId,
 }
 
@@ -162,6 +160,7 @@ impl BudgetSearch {
             let exhausted = BudgetExhausted { limit: charge.limit.clone(), bucket: charge.bucket };
             let preferred_partition = if self.has_collided { None } else { self.partition.range(charge.max) };
             let view = view_bucket(&BucketSearch { charge, preferred_partition, reported_ranges: hints }, rng)?;
+
             let reservation = match ranges_in(charge, &view, preferred_partition, rng) {
                 Some(ranges) => BucketReservation::new(charge, ranges),
                 None => return Ok(Err(exhausted)),
@@ -171,6 +170,7 @@ impl BudgetSearch {
                 Err(_) => return Ok(Err(exhausted)),
             }
         }
+
         let Some(last) = self.charges.last() else { return Ok(Ok(None)) };
         // A request that is charged to more buckets than a vote can carry cannot reserve budget at all.
         let exhausted = |_: BadReservation| BudgetExhausted { limit: last.limit.clone(), bucket: last.bucket };
@@ -194,6 +194,7 @@ fn ranges_in<R: Rng>(
     if view.is_overdrawn() {
         return None;
     }
+
     let previous = view.previous().map(<[_]>::to_vec);
     let held = previous.or_else(|| reuse_ranges(charge, view, preferred_partition, rng));
     held.or_else(|| find_ranges(charge, view.gaps(), preferred_partition, rng))
@@ -215,6 +216,7 @@ fn reuse_ranges<R: Rng>(
         None | Some(0) => return from_largest_gaps(held, charge.amount),
         Some(amount) => Charge { amount, ..charge.clone() },
     };
+
     let free: Vec<_> = view.gaps().iter().flat_map(|gap| subtract(*gap, &held)).collect();
     let all = merged(held.into_iter().chain(find_ranges(&rest, &free, preferred_partition, rng)?).collect());
     (all.len() <= INTERVALS_MAX).then_some(all)
@@ -233,6 +235,7 @@ pub fn find_ranges<R: Rng>(
     let single_range = preferred_partition
         .and_then(|partition| first_fit(&fitting_gaps, partition, charge.amount))
         .or_else(|| random_fit(&fitting_gaps, charge.amount, rng));
+
     let scattered = || preferred_partition.is_none().then(|| ranges(&shuffled(gaps, rng), charge.amount)).flatten();
     single_range.or_else(scattered).or_else(|| from_largest_gaps(gaps.to_vec(), charge.amount))
 }
@@ -253,6 +256,7 @@ fn random_fit<R: Rng>(fitting_gaps: &[Interval], amount: u128, rng: &mut R) -> O
     let slots = |gap: &Interval| gap.units().checked_div(amount).unwrap_or(0);
     let all = fitting_gaps.iter().fold(0u128, |sum, g| sum.saturating_add(slots(g)));
     let mut slot = random_below(all, rng)?;
+
     for gap in fitting_gaps {
         match slot.checked_sub(slots(gap)) {
             Some(rest) => slot = rest,
@@ -277,6 +281,7 @@ fn ranges(gaps: &[Interval], amount: u128) -> Option<Vec<Interval>> {
         left -= interval.units();
         taken.push(interval);
     }
+
     taken.sort_unstable();
     (left == 0 && !taken.is_empty()).then_some(taken)
 }

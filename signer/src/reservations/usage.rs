@@ -48,12 +48,14 @@ fn reserved_units(
     now: UnixMillis,
 ) -> u128 {
     let held = ledger.reserved_by_others(claimant, now, charge.window_ms);
+
     let others = |range: &Interval| ledger.conflicts(*range, claimant, now, charge.window_ms);
     let reported: u128 = merged(reported.to_vec())
         .iter()
         .map(|range| subtract(*range, &merged(others(range).collect())))
         .map(|left| left.iter().fold(0, |sum: u128, range| sum.saturating_add(range.units())))
         .fold(0, u128::saturating_add);
+
     held.saturating_add(reported)
 }
 

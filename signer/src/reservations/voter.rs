@@ -1,5 +1,6 @@
 //! A voter's checks on the reservations in a proposal. They must match this node's own charges exactly and be issued at
-//! the current time. The store detects conflicts with other reservations, in the transaction that writes the vote.
+//! the current time. This is step 1 of the [argument for limits](super). The store performs step 2: it detects
+//! conflicts with other reservations, in the transaction that writes the vote.
 
 use crate::boot::BootIdentity;
 use crate::reservations::ballot::{SessionBinding, repeatable_vote, vote_body};
@@ -28,12 +29,11 @@ pub struct ReservedPermit {
 }
 
 impl ReservedPermit {
-    /// The permit.
     pub fn permit(&self) -> &Permit {
         &self.permit
     }
 
-    /// The limit reservations.
+    /// The limit reservations, or `None` if no limit applies.
     pub fn reservations(&self) -> Option<&Reservations> {
         self.reservations.as_ref()
     }
@@ -64,13 +64,13 @@ pub enum ReservationError {
     /// A limit applies, but nothing is reserved in its bucket.
     #[error("limit {limit} applies but has no reservation")]
     Missing {
-        /// The limit.
+        /// The first such limit among this node's charges.
         limit: LimitId,
     },
     /// The reservation differs from this node's charge.
     #[error("the reservation on limit {limit} does not match this node's charge")]
     Mismatch {
-        /// The limit.
+        /// The first limit whose amount, maximum or window differs.
         limit: LimitId,
     },
     /// The reservations cover more buckets than this node charges.
@@ -80,7 +80,7 @@ pub enum ReservationError {
     #[error("the timestamp of the limit reservations is {} away from this node's clock; check time synchronisation \
          on this node and on the leader, which set the timestamp", format_duration(*.skew_ms))]
     ClockSkew {
-        /// The time difference.
+        /// The difference in either direction.
         skew_ms: u64,
     },
 }
@@ -102,6 +102,8 @@ impl From<ReservationError> for Refusal {
 /// # Errors
 /// [`ReservationError`].
 pub fn check(charges: &[Charge], reservations: Option<&Reservations>, now: UnixMillis) -> Result<(), ReservationError> {
+    // The leader chooses only where the ranges lie. Their total, the maximum and the window must be those that this
+    // node has computed (invariant 20). A `BucketReservation` cannot have a range beyond its maximum.
     let buckets = reservations.map(Reservations::buckets).unwrap_or_default();
     for charge in charges {
         let limit = || charge.limit.clone();
@@ -111,11 +113,15 @@ pub fn check(charges: &[Charge], reservations: Option<&Reservations>, now: UnixM
             return Err(ReservationError::Mismatch { limit: limit() });
         }
     }
+
     // Buckets are distinct, and so are charges. Every charge has been matched, so equal counts rule out an extra
     // bucket.
     if buckets.len() != charges.len() {
         return Err(ReservationError::ExtraBuckets);
     }
+
+    // Conflicts are judged by issue time. A leader that could choose it freely could reserve the same ranges twice, a
+    // horizon apart, and have both requests signed now.
     if let Some(reservations) = reservations {
         let skew_ms = reservations.issued_at().0.abs_diff(now.0);
         if skew_ms > ISSUED_AT_TOLERANCE_MS {
@@ -147,6 +153,8 @@ pub fn check_vote_request(
     if requested.signers.contains(me) {
         return Err(violation("a signer may vote only inside the signing session"));
     }
+
+    // Only the session's fields and the reservations come from the leader. This node computes the rest (invariant 1).
     let binding = SessionBinding {
         attempt: requested.attempt,
         signers: requested.signers.clone(),
@@ -157,6 +165,7 @@ pub fn check_vote_request(
     if vote_body(&reserved, &binding) != requested {
         return Err(violation("the requested vote does not match this node's own decision"));
     }
+
     let record = reserved.permit().subject().record();
     let parties = requested.signers.iter().map(|s| record.party(s)).collect::<Option<Vec<_>>>();
     if parties.is_none_or(|parties| SignerSet::new(record.threshold, &parties).is_err()) {
@@ -165,6 +174,7 @@ pub fn check_vote_request(
     if requested.reservations.is_none() {
         return Err(violation("the requested vote has no limit reservation"));
     }
+
     Ok(NonSignerVote { reserved, body: requested })
 }
 
@@ -177,7 +187,6 @@ pub struct NonSignerVote {
 }
 
 impl NonSignerVote {
-    /// The permit.
     pub fn permit(&self) -> &Permit {
         self.reserved.permit()
     }
@@ -197,7 +206,6 @@ impl NonSignerVote {
 /// The ranges that conflict with a reservation at one voter, reported so that the leader can choose others.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BucketConflict {
-    /// The limit bucket.
     pub bucket: BucketId,
     /// Ranges reserved by other requests.
     pub taken: Vec<Interval>,
@@ -223,5 +231,6 @@ pub fn find_conflict(
         Err(why @ ReservationConflict::Pruned) => (Reason::ClockSkew, why),
         Err(why @ (ReservationConflict::TooMany | ReservationConflict::LimitLowered)) => (Reason::VelocityLimit, why),
     };
+
     Err(Refusal::new(reason).with("round", "claims").with("detail", why.to_string()))
 }

@@ -32,9 +32,8 @@ pub struct SignInputs {
     pub bundle: Arc<Bundle>,
     /// The signer set S, with node names.
     pub members: Members,
-    /// The signer set S.
+    /// The signer set S, as party indices.
     pub signers: SignerSet,
-    /// The attempt's number.
     pub attempt: Attempt,
     /// The leader, which asks voters outside S when a limit applies.
     pub leader: NodeName,
@@ -55,9 +54,14 @@ impl OwnVote {
             SessionBinding { attempt: inputs.attempt, signers: inputs.members.names(), nonce_binding: nonce, session };
         let body = reservations::vote_body(&inputs.reserved, &binding);
         let (signed_vote, mut batch) = reservations::vote(&body, &inputs.boot, now);
+
+        // The store checks these conditions in the transaction that writes the vote, so none can change in between. The
+        // presignature must be unspent (invariant 6), the key must not be frozen (invariant 23), and the bundle
+        // must still be active (invariant 25).
         batch.writes.extend(from_pool.then_some(Write::SpendPresignature(nonce)));
         let batch =
             while_bundle_active(unless_frozen(batch, &inputs.reserved.permit().subject().intent().key), body.bundle);
+
         Self { body, signed_vote, batch }
     }
 }
@@ -68,12 +72,14 @@ pub(crate) fn failure(inputs: &SignInputs, error: &SessionError, must_abandon: b
     let SignInputs { reserved, boot, members, attempt, .. } = inputs;
     let record = reserved.permit().subject().record();
     let intent = reserved.permit().subject().intent();
+
     let mut batch = failed_check_batch(error, &record.name, record.epoch, members, boot, now);
     if must_abandon {
         let abandonment =
             Abandonment { tenant: intent.tenant.clone(), request_id: intent.request_id, attempt: *attempt };
         batch = concat_batches(batch, abandon_batch(&abandonment, boot, now));
     }
+
     Failure::with_batch(batch, error, members, Some(intent.request_id), boot, now)
 }
 

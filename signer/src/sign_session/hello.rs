@@ -63,18 +63,23 @@ impl Hellos {
                 handshake.as_ref().map(|handshake| handshake.offer(to)).unwrap_or_default()
             }
         };
+
         let actions = inputs.members.send_each(|to| Message::hello(nonce, expected_context, attachment(to)));
         (Self { expected_context, nonces: BTreeMap::from([(inputs.members.me(), nonce)]), source }, actions)
     }
 
     fn add(&mut self, party: PartyIndex, from: &NodeName, hello: Hello) -> Result<(), SessionError> {
+        // Members that disagree about the session stop here, before they use a share (section 4.4 of the
+        // specification).
         if hello.context != self.expected_context {
             return Err(SessionError::Mismatch { stage: "hello" });
         }
+
         if self.nonces.insert(party, hello.nonce).is_some() {
             let what = "duplicate hello message".into();
             return Err(SessionError::Violation { from: from.clone(), stage: "hello", what });
         }
+
         match &mut self.source {
             Source::Pool { nonce_openings, .. } => _ = nonce_openings.insert(party, hello.attachment),
             Source::Session { handshake } => {
@@ -98,8 +103,12 @@ impl SignSession {
         if hellos.nonces.len() < self.start.signers.len() {
             return Ok(Vec::new());
         }
+
+        // This node computes the session ID itself, and its own nonce makes the ID fresh (section 4.1 of the
+        // specification).
         let echo = wire::echo(&hellos.nonces);
         let session = context(&self.start, hellos.nonces.clone()).id().under(self.start.bundle.edition());
+
         match std::mem::replace(&mut hellos.source, Source::Session { handshake: None }) {
             Source::Pool { presigned, nonce_openings } => {
                 // Members need not compare the hellos that they received, because only one seed and one nonce point

@@ -28,6 +28,7 @@ impl SignSession {
         if size::is_long(request.jobs().count()) {
             check_current(request.intent(), now).map_err(SessionError::Own)?;
         }
+
         if !self.reissues_reservations() {
             return Ok(self.cast_vote(ready, now));
         }
@@ -35,6 +36,7 @@ impl SignSession {
             self.stage = Stage::AwaitingIssueTime(ready);
             return Ok(Vec::new());
         }
+
         let mut actions = self.start.members.broadcast(&Message::IssuedAt(now.0).encode());
         actions.extend(self.reissue_and_vote(ready, now, now)?);
         Ok(actions)
@@ -72,6 +74,7 @@ impl SignSession {
         let ReadyToVote { presignatures, session, from_pool } = ready;
         let OwnVote { body, signed_vote, batch } =
             OwnVote::new(&self.start, presignatures.binding(), session, from_pool, now);
+
         // Voters are asked while the vote is being written; their answers wait until it is durable.
         let vote_requests = self.request_votes(&body);
         let id = self.persist_id();

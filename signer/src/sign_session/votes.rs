@@ -1,4 +1,5 @@
-//! The voting stage. If a limit applies, the leader also asks voters outside the signer set S.
+//! The voting stage. If a limit applies, the leader also asks voters outside the signer set S, and forwards their
+//! votes. Each member verifies and counts every vote itself, so the leader cannot claim a quorum that it lacks.
 
 use super::{SignSession, Stage};
 use crate::freeze::unless_frozen;
@@ -45,6 +46,7 @@ impl SignSession {
         // A leader that issues the reservations again can give two honest members different times.
         let is_excusable = self.reissues_reservations() && !self.is_leader() && *from != self.start.leader;
         let Stage::Voting { ballot, .. } = &mut self.stage else { return Ok(Vec::new()) };
+
         let violation = |what: String| SessionError::Violation { from: from.clone(), stage: "vote", what };
         let message = SignedMessage::decode(bytes).map_err(|_| violation("malformed vote".into()))?;
         match ballot.add(from, message, self.start.bundle.roster()) {
@@ -54,6 +56,7 @@ impl SignSession {
             }
             Err(bad) => return Err(violation(bad.to_string())),
         }
+
         self.close_ballot(now)
     }
 
@@ -63,6 +66,7 @@ impl SignSession {
         if !self.is_leader() || voters.is_empty() {
             return None;
         }
+
         let permit = self.start.reserved.permit();
         let envelope = Box::new(permit.subject().verified().envelope().clone());
         Some(Action::RequestVotes { voters, envelope, approvals: permit.approvals().to_vec(), body: body.to_bytes() })
@@ -83,6 +87,7 @@ impl SignSession {
             self.early_voter_responses.push(response);
             return Ok(Vec::new());
         }
+
         match response {
             VoterResponse::Vote(vote) => self.on_non_signer_vote(vote, now),
             VoterResponse::NoVote { voter, why } => self.on_voter_refusal(voter, why),
@@ -97,6 +102,7 @@ impl SignSession {
         now: UnixMillis,
     ) -> Result<Vec<Action<SignResult>>, SessionError> {
         let Stage::Voting { ballot, .. } = &mut self.stage else { return Ok(Vec::new()) };
+
         // A vote that does not count is treated as missing, and one beyond the quorum is not needed.
         if ballot.missing_voters().is_empty() || ballot.add_forwarded(vote, self.start.bundle.roster()).is_err() {
             return Ok(Vec::new());
@@ -104,6 +110,7 @@ impl SignSession {
         if !ballot.missing_voters().is_empty() {
             return Ok(Vec::new());
         }
+
         let votes = ballot.non_signer_votes().iter().map(prost::Message::encode_to_vec).collect();
         let mut actions = self.start.members.broadcast(&Message::Votes(votes).encode());
         actions.extend(self.close_ballot(now)?);
@@ -117,6 +124,7 @@ impl SignSession {
         if ballot.missing_voters().is_empty() || ballot.record_refusal(voter) {
             return Ok(Vec::new());
         }
+
         // If voters are unreachable, name all of them.
         let names: Vec<_> = ballot.refusing_voters().map(NodeName::as_str).collect();
         Err(SessionError::Own(if why.reason == Reason::Voters { why.with("node", names.join(",")) } else { why }))
@@ -134,6 +142,7 @@ impl SignSession {
         if *from != self.start.leader || ballot.missing_voters().is_empty() {
             return Err(violation("unexpected forwarded votes"));
         }
+
         for vote in votes {
             let vote = SignedMessage::decode(vote.as_slice()).map_err(|_| violation("malformed vote"))?;
             let added = ballot.add_forwarded(vote, self.start.bundle.roster());
@@ -142,6 +151,7 @@ impl SignSession {
         if !ballot.missing_voters().is_empty() {
             return Err(violation("too few votes for the limits that apply"));
         }
+
         self.close_ballot(now)
     }
 
@@ -150,13 +160,18 @@ impl SignSession {
         if !matches!(&self.stage, Stage::Voting { ballot, .. } if ballot.is_complete()) {
             return Ok(Vec::new());
         }
+
+        // The presignatures leave the stage by value, so they are gone even if a step below fails (invariant 6).
         let Stage::Voting { ballot, presignatures } = std::mem::replace(&mut self.stage, Stage::Ended) else {
             return Ok(Vec::new());
         };
+
         let certified = ballot.close(now).map_err(ballot_error)?;
         let unreleased =
             release::compute(certified, presignatures, &self.start.share, self.start.reserved.permit().subject())
                 .map_err(SessionError::Fault)?;
+
+        // The partial signature is sent only after this write, which a freeze can still refuse (invariants 5 and 23).
         let batch = unless_frozen(unreleased.batch(&self.start.boot, now), self.key());
         // A commit that reports an error may still be on disk, so the attempt must not be abandoned from here on.
         self.has_released = true;

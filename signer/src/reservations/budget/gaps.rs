@@ -41,11 +41,13 @@ impl Gaps {
     /// Frees the part of a range that lies within the bucket.
     pub(super) fn mark_free(&mut self, range: Interval) {
         let Some(mut free) = Interval::new(range.from(), range.to().min(self.max)) else { return };
+
         // A gap that begins where the range ends also touches it.
         while let Some(gap) = self.last_before(free.to().saturating_add(1)).filter(|gap| gap.to() >= free.from()) {
             self.remove(gap);
             free = union(free, gap);
         }
+
         self.insert(free);
     }
 
@@ -65,6 +67,7 @@ impl Gaps {
     ) -> Vec<Interval> {
         let by_size = self.by_size.iter().rev().filter_map(|(units, from)| range(*from, *units));
         let mut chosen = choose(by_size, excluded);
+
         match preferred {
             Some(partition) => chosen.extend(choose(self.iter_from(partition.from()), excluded)),
             None => {
@@ -72,12 +75,14 @@ impl Gaps {
                 chosen.extend(choose(self.iter_from(position.unwrap_or(0)), excluded));
             }
         }
+
         for range in free.iter().filter_map(|range| Interval::new(range.from(), range.to().min(self.max))) {
             // Merge the range with the gaps that it touches.
             chosen.extend(self.by_position.get(&range.to()).and_then(|to| Interval::new(range.to(), *to)));
             chosen.extend(self.last_before(range.from()).filter(|gap| gap.to() == range.from()));
             chosen.push(range);
         }
+
         merged(chosen).into_iter().flat_map(|gap| subtract(gap, excluded)).collect()
     }
 
