@@ -10,6 +10,7 @@
 //!
 //! A retry always sends the *same* envelope. Its request ID is an idempotency key that is permanently bound to one
 //! intent. Sending it twice, to any nodes, produces at most one signature.
+#![warn(missing_docs)]
 
 mod activity;
 mod approvals;

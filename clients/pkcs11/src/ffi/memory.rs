@@ -18,7 +18,6 @@ pub unsafe fn slice<'a, T>(start: *const T, count: CK_ULONG) -> Result<&'a [T]> 
     Ok(unsafe { std::slice::from_raw_parts(start, count) })
 }
 
-/// The place for one result.
 pub struct Place<T>(NonNull<T>);
 
 impl<T> Place<T> {

@@ -61,7 +61,6 @@ fn sample_params() -> Vec<RequestParams> {
     ]
 }
 
-/// Returns `count` freeze names.
 fn names(count: u8) -> BTreeSet<FreezeName> {
     let by = NodeName::parse("node-1").unwrap();
     (0..count).map(|i| FreezeName { by: by.clone(), id: FreezeId([i; 16]) }).collect()
