@@ -17,7 +17,6 @@ pub struct Agent {
 }
 
 impl Agent {
-    /// Runs the command.
     pub async fn run(self) -> anyhow::Result<CommandOutput> {
         if self.check {
             let warnings = tally_agent::check(&self.config).await?;

@@ -40,7 +40,6 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg, out: Printer) -> anyhow::Result<CommandOutput> {
         let file = input::read_limited(&self.file, FILE_MAX_BYTES)?;
         let (lines, requests, senders) = self.requests(&file)?;
@@ -150,7 +149,6 @@ async fn sign(client: &Client, intents: &[SignedIntent], resumed: bool, outcomes
 /// The reason that one transaction was not signed. The others are unaffected.
 #[derive(Debug)]
 enum SignFailure {
-    /// The call failed.
     Call(ClientError),
     /// The response is not a valid signature for the request.
     InvalidSignature(String),

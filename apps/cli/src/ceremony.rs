@@ -67,7 +67,6 @@ pub enum Ceremony {
 }
 
 impl Ceremony {
-    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg, out: Printer) -> anyhow::Result<CommandOutput> {
         match self {
             Self::Init(init) => init.run(),

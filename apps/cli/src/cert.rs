@@ -92,7 +92,6 @@ pub struct Sign {
 }
 
 impl Cert {
-    /// Runs the command.
     pub fn run(self) -> anyhow::Result<CommandOutput> {
         match self {
             Self::Authority { dir, cluster, days } => {

@@ -157,7 +157,6 @@ pub struct Delete {
 }
 
 impl Domain {
-    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
         let client = profile.client()?;
         let store = IntentStore::for_profile(profile.path()?);

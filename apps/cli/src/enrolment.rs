@@ -14,7 +14,6 @@ use tally_domain::roster::{RosterClient, RosterNode};
 
 /// The group of the client on a node's machine.
 pub const OPERATOR_GROUP: &str = "node-operators";
-/// The group of an admin's client.
 pub const ADMIN_GROUP: &str = "policy-admins";
 
 /// An enrolment file: one entry for the roster of a cluster.
@@ -30,7 +29,6 @@ pub enum Entry {
 }
 
 impl Enrolment {
-    /// Reads an enrolment file.
     pub fn read(path: &Path) -> anyhow::Result<Self> {
         Self::parse(&input::text(path)?, path)
     }
@@ -97,7 +95,6 @@ impl Entry {
         }
     }
 
-    /// Returns the entry as JSON.
     pub fn to_json(&self) -> Value {
         match self {
             Self::Node(node) => json!({

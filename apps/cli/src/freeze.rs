@@ -73,7 +73,6 @@ fn scope_option(scope: &Scope) -> String {
 }
 
 impl Freeze {
-    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
         if let (Some(name), Some(agent_config)) = (&self.key, &self.agent_config) {
             return versions::freeze_all(&self, name, agent_config, profile).await;
@@ -145,7 +144,6 @@ fn unstopped_lines(scope: &Scope, unstopped: &Unstopped) -> Vec<String> {
 }
 
 impl Unfreeze {
-    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
         let client = profile.client()?;
         let store = IntentStore::for_profile(profile.path()?);

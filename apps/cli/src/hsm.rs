@@ -20,7 +20,6 @@ pub enum Hsm {
 }
 
 impl Hsm {
-    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
         match self {
             Self::Doctor(doctor) => doctor.run().await,

@@ -31,7 +31,6 @@ pub struct IntentStore {
 
 /// An intent, and whether the user specified its request ID.
 pub struct PreparedIntent {
-    /// The signed intent to send.
     pub intent: SignedIntent,
     has_explicit_id: bool,
 }
@@ -125,7 +124,6 @@ impl IntentStore {
         Ok(PreparedIntent { intent, has_explicit_id: true })
     }
 
-    /// Returns the intent stored under a request ID.
     pub fn find(&self, client: &Client, id: RequestId) -> anyhow::Result<Option<SignedIntent>> {
         if !self.path(id).exists() {
             return Ok(None);

@@ -140,7 +140,6 @@ pub enum Key {
 }
 
 impl Key {
-    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg, out: Printer) -> anyhow::Result<CommandOutput> {
         let client = profile.client()?;
         let shown = ceremony::Shown::by(&self);

@@ -24,7 +24,6 @@ pub struct Man {
 }
 
 impl Completion {
-    /// Runs the command.
     pub fn run(&self) -> CommandOutput {
         let mut script = Vec::new();
         clap_complete::generate(self.shell, &mut crate::Args::command(), "tally", &mut script);
@@ -35,7 +34,6 @@ impl Completion {
 }
 
 impl Man {
-    /// Runs the command.
     pub fn run(&self) -> anyhow::Result<CommandOutput> {
         std::fs::create_dir_all(&self.dir).with_context(|| format!("cannot create {}", self.dir.display()))?;
         let mut command = crate::Args::command();

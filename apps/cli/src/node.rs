@@ -47,7 +47,6 @@ pub enum Node {
 }
 
 impl Node {
-    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
         let (client, verbose) = match self {
             Self::Setup(setup) => return setup.run().await,

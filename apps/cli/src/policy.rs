@@ -178,7 +178,6 @@ pub enum Policy {
 }
 
 impl Policy {
-    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
         match self {
             Self::Init { dir } => init::run(&dir),

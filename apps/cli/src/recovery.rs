@@ -73,7 +73,6 @@ impl Offline {
 }
 
 impl Backup {
-    /// Runs the command.
     pub fn run(self, out: Printer) -> anyhow::Result<CommandOutput> {
         let Self::Verify(offline) = self;
         offline.run("verify", out)
@@ -81,7 +80,6 @@ impl Backup {
 }
 
 impl Recovery {
-    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg, out: Printer) -> anyhow::Result<CommandOutput> {
         match self {
             Self::Status => Ok(status::run(&profile.client()?).await),

@@ -46,7 +46,6 @@ pub struct Report {
 }
 
 impl Report {
-    /// Runs the command.
     pub async fn run(self, client: &Client, out: Printer) -> anyhow::Result<CommandOutput> {
         let period = self.since..self.until.unwrap_or_else(now);
         if period.is_empty() {

@@ -80,7 +80,6 @@ pub enum Request {
 }
 
 impl Request {
-    /// Runs the command.
     pub async fn run(self, client: &Client, out: Printer) -> anyhow::Result<CommandOutput> {
         match self {
             Self::Show { id } => {

@@ -50,7 +50,6 @@ pub struct Verify {
 }
 
 impl Reserves {
-    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg, out: Printer) -> anyhow::Result<CommandOutput> {
         match self {
             Self::Prove(prove) => prove.run(&profile.client()?, out).await,

@@ -108,7 +108,6 @@ pub struct Sign {
 }
 
 impl RiskProvider {
-    /// Runs the command.
     pub async fn run(self) -> anyhow::Result<CommandOutput> {
         match self {
             Self::Serve { config } => serve(&config).await.map(|()| CommandOutput::empty(Exit::Done)),

@@ -88,7 +88,6 @@ struct Setup<'a> {
 }
 
 impl Service {
-    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg, out: Printer) -> anyhow::Result<CommandOutput> {
         let add = match self {
             Self::Add(add) => add,

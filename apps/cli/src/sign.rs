@@ -87,7 +87,6 @@ pub struct Sign {
 }
 
 impl Sign {
-    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
         let client = profile.client()?;
         let store = IntentStore::for_profile(profile.path()?);

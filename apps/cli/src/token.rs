@@ -171,7 +171,6 @@ pub struct Delete {
 }
 
 impl Token {
-    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
         // A dry run needs no profile.
         let command = match self {

@@ -52,7 +52,6 @@ pub enum Wrap {
 }
 
 impl Wrap {
-    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg, printer: Printer) -> anyhow::Result<CommandOutput> {
         let client = profile.client()?;
         let store = IntentStore::for_profile(profile.path()?);

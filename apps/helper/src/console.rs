@@ -34,7 +34,6 @@ use tally_channel::Channel;
 use tally_channel::console::Settings;
 use tally_domain::NodeName;
 
-/// The console of one node.
 struct Console {
     node: Channel,
     name: NodeName,

@@ -12,7 +12,6 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::AbortHandle;
 use tower::ServiceExt as _;
 
-/// The limits of a listener.
 pub struct ListenerLimits {
     /// Maximum concurrent connections.
     pub connections_max: usize,

@@ -56,9 +56,7 @@ pub fn register(process: &Process, bundles: &Arc<Bundles>) -> Arc<Search> {
     search
 }
 
-/// The result of a query.
 pub struct QueryResult<T> {
-    /// The answer.
     pub found: T,
     /// The number of audit log entries not yet indexed.
     pub unindexed_entries: u64,

@@ -61,7 +61,6 @@ pub struct Node {
     pub archiver: Arc<ArchiveContext>,
     /// The store, for maintenance that is not part of its port.
     pub sqlite: Arc<SqliteStore>,
-    /// This node's TLS certificates.
     pub tls: Tls,
     /// Open connections of callers.
     pub connections: Arc<Connections>,

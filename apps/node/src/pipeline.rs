@@ -64,7 +64,6 @@ pub trait Work: Sized + Send {
     type Context;
     /// The action in the form that the policy evaluates.
     type Operation: Operation + Send + Sync;
-    /// The answer to the client.
     type Response;
 
     /// Longest time for one request, all waits included.

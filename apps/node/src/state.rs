@@ -70,7 +70,6 @@ pub(crate) use extends;
 /// The node's handles to its store, HSM and peers, and the cached state that requests and write batches are checked
 /// against. Any other state belongs to a feature.
 pub struct Core {
-    /// Configuration.
     pub config: Config,
     /// The node's identity since this start: its number of starts and its certified boot key.
     pub boot: Arc<BootIdentity>,
@@ -88,22 +87,18 @@ pub struct Core {
     pub disk: Arc<disk_monitor::DiskMonitor>,
     /// This process's role among the node's replicas.
     pub replication: Replication,
-    /// The HSM.
     pub hsm: Arc<dyn Hsm>,
     /// Links to the other nodes.
     pub peers: Peers,
     /// The payment processors, and the process that calls them. A follower has none.
     pub outbound: Arc<Outbound>,
-    /// The helper processes.
     pub helpers: Helpers,
-    /// Metrics.
     pub metrics: Arc<Metrics>,
     active_bundle: RwLock<Arc<Bundle>>,
     /// Keys and the shares that are in memory.
     pub keys: Keys,
     /// Keys in HSMs, this node's own and those of others.
     pub hsm_keys: HsmKeys,
-    /// Retired and destroyed keys.
     pub retirements: KeyRetirements,
     /// The former holders of reshared keys.
     pub past_epochs: PastEpochs,
@@ -201,7 +196,6 @@ impl Core {
         *self.active_bundle.write() = bundle;
     }
 
-    /// This node's name.
     pub fn name(&self) -> &NodeName {
         &self.boot.node
     }

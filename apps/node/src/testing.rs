@@ -15,7 +15,6 @@ use tally_tokenization::Pan;
 
 /// The result of parsing one call of a JSON-RPC body, before any signing.
 pub enum ParsedCall {
-    /// A transaction to sign.
     Transaction(Box<TransactionRequest>),
     /// Another valid call or notification, by its kind.
     Valid(&'static str),

@@ -41,7 +41,6 @@ pub fn file(backup: &Backup, decryptor: &dyn Decryptor) -> anyhow::Result<String
     Ok(format!("the backup file `{}.*` of `{name}` decrypts", kind.as_str()))
 }
 
-/// Returns the readable backups of one kind.
 pub fn backups_of_kind(backup_dir: &BackupDir, kind: BackupKind) -> anyhow::Result<impl Iterator<Item = Backup>> {
     let names = backup_dir.list()?.into_keys().filter(move |file| file.starts_with(kind.as_str()));
     Ok(names.filter_map(|file| backup_dir.read(&file).ok()).filter(move |backup| backup.label.kind == kind))

@@ -55,7 +55,6 @@ impl HsmArgs {
     }
 }
 
-/// A recovery key in its HSM.
 pub struct HsmRecoveryKey(pub Rc<OfflineHsm>, pub RecoveryKey);
 
 impl Decryptor for HsmRecoveryKey {
@@ -154,7 +153,6 @@ fn unlock(
     Ok(Box::new(tally_backup_format::unlock(key, &recovery_shares)?))
 }
 
-/// Reads a recovery share from a file.
 pub fn read_recovery_share(file: &Path) -> anyhow::Result<RecoveryShare> {
     let looks_like_share =
         RecoveryShare::parse(file.as_os_str().as_encoded_bytes()).err() != Some(RecoveryError::NotARecoveryShare);

@@ -44,7 +44,6 @@ struct ShareSet {
 }
 
 impl Export {
-    /// Exports the key.
     pub fn run(&self) -> anyhow::Result<CommandOutput> {
         self.out.iter().try_for_each(|file| check_new(file))?;
         let found = self.choose_share_set()?;

@@ -25,7 +25,6 @@ pub struct HsmBackups<'a> {
     pub names: BTreeSet<KeyName>,
 }
 
-/// The result of checking one key.
 pub struct CheckResult {
     /// A one-sentence description.
     pub text: String,

@@ -174,7 +174,6 @@ pub struct CheckShare {
 }
 
 impl CheckShare {
-    /// Checks the recovery share.
     pub fn run(&self) -> anyhow::Result<CommandOutput> {
         let key = read_key(&self.recovery_key)?;
         let share = match &self.recovery_share {

@@ -11,7 +11,6 @@ use tally_domain::next_step::NextStep;
 use tally_key_file::KeyFileError;
 use tally_ports::hsm::HsmError;
 
-/// A command's result.
 pub struct CommandOutput {
     /// Whether the exit code is 0.
     pub success: bool,
@@ -43,12 +42,10 @@ pub fn finish(outcome: anyhow::Result<CommandOutput>, as_json: bool) -> ExitCode
     if printed.is_ok() && outcome.is_ok_and(|output| output.success) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Formats an error as text.
 pub fn error_text(error: &anyhow::Error) -> String {
     format!("{error:#}{}", error_code(error).map(|error_code| format!(" ({error_code})")).unwrap_or_default())
 }
 
-/// Formats an error as JSON.
 pub fn error_json(error: &anyhow::Error) -> Value {
     json!({ "ok": false, "reason": error_code(error).unwrap_or("FAILED"), "message": format!("{error:#}") })
 }

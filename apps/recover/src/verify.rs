@@ -21,7 +21,6 @@ pub struct Verify {
 }
 
 impl Verify {
-    /// Verifies the backup.
     pub fn run(&self) -> CommandOutput {
         let failure_output = |error| CommandOutput {
             success: false,

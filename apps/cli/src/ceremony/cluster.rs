@@ -25,7 +25,6 @@ pub fn client(profile: &ProfileArg, run: &Run) -> anyhow::Result<Client> {
     Ok(client)
 }
 
-/// The active bundle.
 pub async fn bundle(client: &Client) -> anyhow::Result<Bundle> {
     let signed =
         client.signed_policy().await?.context("a ceremony needs a signed policy bundle, but the cluster has none")?;

@@ -196,7 +196,6 @@ impl Doctor {
         Ok((Report::deserialize(&document).with_context(no_report_message)?, document))
     }
 
-    /// Runs the command.
     pub async fn run(self) -> anyhow::Result<CommandOutput> {
         let shares = match self.level {
             HsmLevel::Full if self.identity_key.is_none() && self.sealing_key.is_none() => None,

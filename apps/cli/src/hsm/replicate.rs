@@ -42,7 +42,6 @@ enum Outcome {
 }
 
 impl Replicate {
-    /// Runs the command.
     pub async fn run(self, client: &Client) -> anyhow::Result<CommandOutput> {
         let keks = match &self.kek {
             Some(name) => vec![client.kek(name).await?],

@@ -98,7 +98,6 @@ pub struct Addresses {
     kind: AddressTypeArg,
 }
 
-/// The address format of a key.
 #[derive(Clone, Copy)]
 enum AddressFormat {
     Evm,
@@ -219,7 +218,6 @@ async fn declared_max_index(client: &Client, key: &KeyName) -> Option<u32> {
     Some(bundle.declared_paths(key)?.max_index)
 }
 
-/// `tally key address`
 pub async fn show_address(
     client: &Client,
     name: &KeyName,

@@ -57,7 +57,6 @@ pub struct Create {
 }
 
 impl Create {
-    /// Runs the command.
     pub async fn run(self, client: &Client, store: &IntentStore) -> anyhow::Result<CommandOutput> {
         let params = match self.backing {
             Backing::Threshold => self.threshold_params(client).await?,

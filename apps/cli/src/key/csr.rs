@@ -58,7 +58,6 @@ pub struct Csr {
 }
 
 impl Csr {
-    /// Runs the command.
     pub async fn run(self, client: &Client, store: &IntentStore) -> anyhow::Result<CommandOutput> {
         let subject: Name = self.subject.parse().map_err(|_| {
             UsageError(format!(

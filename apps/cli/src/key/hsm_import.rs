@@ -61,7 +61,6 @@ pub fn key_json(request: &HsmImportRequest) -> Value {
     })
 }
 
-/// Imports a wrapped key.
 pub async fn import(
     args: &Import,
     client: &Client,

@@ -53,7 +53,6 @@ pub struct ImportRequest {
 }
 
 impl ImportRequest {
-    /// Runs the command.
     pub async fn run(self, client: &Client, printer: Printer) -> anyhow::Result<CommandOutput> {
         let (false, Some(scheme), Some(out)) = (self.show, &self.scheme, &self.out) else {
             return show(client, self.node.as_deref().unwrap_or_default(), &self.name).await;
@@ -170,7 +169,6 @@ pub struct Import {
 }
 
 impl Import {
-    /// Runs the command.
     pub async fn run(self, client: &Client, store: &IntentStore, out: Printer) -> anyhow::Result<CommandOutput> {
         let bytes = input::file(&self.file, FILE_MAX_BYTES as u64)?;
         let unreadable = || format!("cannot read {}", self.file.display());

@@ -64,7 +64,6 @@ struct Plan {
 }
 
 impl Shares {
-    /// Runs the command.
     pub async fn run(
         self,
         client: &Client,

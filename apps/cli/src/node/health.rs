@@ -9,7 +9,6 @@ use tally_domain::reservation::ISSUED_AT_TOLERANCE_MS;
 use tally_domain::roster::NodeRole;
 use tally_domain::time::median_offset;
 
-/// An endpoint and its response.
 pub type NodeResponse<'a> = (&'a str, Result<NodeInfo, ClientError>);
 
 /// The health that each node reports. Nodes of version 0.2.0 and older are absent.

@@ -12,9 +12,7 @@ use tally_policy::format_duration;
 /// The point in time that limit usage refers to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum UsageTime {
-    /// The current usage.
     Now(UnixMillis),
-    /// The usage at an earlier time.
     Past(UnixMillis),
 }
 

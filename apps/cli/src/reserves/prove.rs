@@ -42,7 +42,6 @@ pub struct Prove {
 
 type Address = (DerivationPath, String);
 
-/// One run of the command.
 struct Run<'a> {
     args: &'a Prove,
     client: &'a Client,

@@ -38,7 +38,6 @@ pub struct Range {
     kind: Option<AddressType>,
 }
 
-/// Parses `--network`.
 pub fn network(text: &str) -> Result<Chain, &'static str> {
     Chain::parse(text).ok_or("expected a network such as eip155:1, bitcoin or solana")
 }

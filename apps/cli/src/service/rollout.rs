@@ -27,7 +27,6 @@ const ACTIVATION_TIMEOUT: Duration = Duration::from_millis(3 * SHORT_TIME_LOCK_M
 /// Short enough that a person does not notice it.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A change of the bundle.
 pub(super) trait Change {
     /// What the admins do before they sign.
     const CONFIRM: &'static str;

@@ -41,7 +41,6 @@ pub enum Template {
 }
 
 impl Template {
-    /// The purpose of the template's key.
     pub fn purpose(self) -> &'static str {
         match self {
             Self::Jwt => "jwt",

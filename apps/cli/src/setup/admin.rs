@@ -32,7 +32,6 @@ pub enum Admin {
 }
 
 impl Admin {
-    /// Runs the command.
     pub fn run(self) -> anyhow::Result<CommandOutput> {
         let Self::Init { dir, cluster, tenant, name } = self;
         disk::must_be_new(&dir.join(CONFIG))?;

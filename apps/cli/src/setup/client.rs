@@ -56,7 +56,6 @@ pub struct Init {
 }
 
 impl Client {
-    /// Runs the command.
     pub fn run(self) -> anyhow::Result<CommandOutput> {
         match self {
             Self::Init(init) => init.run(),

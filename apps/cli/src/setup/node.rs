@@ -142,7 +142,6 @@ struct PreparedHsm {
 }
 
 impl Setup {
-    /// Runs the command.
     pub async fn run(self) -> anyhow::Result<CommandOutput> {
         match self {
             Self::Init(mut init) => init.run().await,

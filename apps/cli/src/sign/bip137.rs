@@ -10,7 +10,6 @@ use tally_cli_support::{crosscheck, input};
 use tally_client::{Bip137Address, Signed};
 use tally_domain::{ExactNetwork, Intent, PayloadKind};
 
-/// Parses `--type`.
 pub(super) fn address_type(text: &str) -> Result<AddressType, &'static str> {
     match AddressType::parse(text) {
         Some(AddressType::P2tr) => Err("BIP-137 has no form for Taproot addresses; use --bitcoin-message (BIP-322)"),
@@ -54,7 +53,6 @@ pub struct VerifyMessage {
 }
 
 impl VerifyMessage {
-    /// Runs the command.
     pub fn run(self) -> anyhow::Result<CommandOutput> {
         let signature = BASE64_STANDARD.decode(self.signature.trim());
         let signature = signature.map_err(|_| UsageError("the signature is not Base64".into()))?;

@@ -56,7 +56,6 @@ pub struct Export {
 }
 
 impl Export {
-    /// Runs the command.
     pub async fn run(self, client: &Client, store: &IntentStore) -> anyhow::Result<CommandOutput> {
         let params = RequestParams::export_cards(self.domain.clone(), self.recipient.clone(), self.rows);
         let params = self.valid_for.into_iter().fold(params, RequestParams::valid_for).note(&self.note);

@@ -33,7 +33,6 @@ pub struct Update {
 }
 
 impl Update {
-    /// Runs the command.
     pub async fn run(self, client: &Client, store: &IntentStore) -> anyhow::Result<CommandOutput> {
         let Common { domain, note, .. } = self.common;
         let details = self.details.read_changes()?;

@@ -106,7 +106,6 @@ pub struct Rewrap {
 }
 
 impl Generate {
-    /// Runs the command.
     pub async fn run(self, client: &Client, store: &IntentStore, printer: Printer) -> anyhow::Result<CommandOutput> {
         let Self { common, bytes, out, plaintext_out } = self;
         if let Some(path) = &plaintext_out {
@@ -136,7 +135,6 @@ impl Generate {
 }
 
 impl Seal {
-    /// Runs the command.
     pub async fn run(self, client: &Client, store: &IntentStore) -> anyhow::Result<CommandOutput> {
         let Self { common, input, out } = self;
         text::check_new(out.as_deref())?;
@@ -152,7 +150,6 @@ impl Seal {
 }
 
 impl Unwrap {
-    /// Runs the command.
     pub async fn run(self, client: &Client, store: &IntentStore, printer: Printer) -> anyhow::Result<CommandOutput> {
         let Self { common, input, plaintext_out } = self;
         text::check_plaintext_path(&plaintext_out, printer)?;
@@ -166,7 +163,6 @@ impl Unwrap {
 }
 
 impl Rewrap {
-    /// Runs the command.
     pub async fn run(self, client: &Client, store: &IntentStore) -> anyhow::Result<CommandOutput> {
         let Self { common, input, out, version } = self;
         text::check_new(out.as_deref())?;

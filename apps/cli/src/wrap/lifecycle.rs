@@ -62,7 +62,6 @@ pub struct Destroy {
 }
 
 impl Create {
-    /// Runs the command.
     pub async fn run(self, client: &Client, store: &IntentStore) -> anyhow::Result<CommandOutput> {
         let home = match self.home {
             Some(home) => home,
@@ -78,14 +77,12 @@ impl Create {
 }
 
 impl KekArgs {
-    /// Runs the command.
     pub async fn run(self, client: &Client, store: &IntentStore, change: KekChange) -> anyhow::Result<CommandOutput> {
         apply_change(client, store, self.name, self.request, change).await
     }
 }
 
 impl VersionArgs {
-    /// Runs the command.
     pub async fn run(
         self,
         client: &Client,
@@ -97,7 +94,6 @@ impl VersionArgs {
 }
 
 impl Destroy {
-    /// Runs the command.
     pub async fn run(self, client: &Client, store: &IntentStore) -> anyhow::Result<CommandOutput> {
         let Self { of: VersionArgs { name, version, request }, after, dry_run, yes } = self;
         if dry_run {

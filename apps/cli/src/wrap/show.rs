@@ -56,7 +56,6 @@ pub fn unwrap_result(kek: &KeyName, intent: &SignedIntent, unwrapped: &Unwrapped
     CommandOutput::success(lines.join("\n"), document)
 }
 
-/// Reports the creation of a KEK.
 pub fn render_created(intent: &SignedIntent, created: &CreatedKek) -> CommandOutput {
     let text = format!("PERMITTED by rule {}\n{}", created.rule, kek_text(&created.kek));
     let document = with_verdict(json!(created.kek), intent, &created.rule);
@@ -94,7 +93,6 @@ pub fn destruction_plan(kek: &KeyName, v: &KekVersionInfo, destroy_time: UnixMil
     CommandOutput::success(lines.join("\n"), document)
 }
 
-/// Shows one KEK.
 pub fn kek(k: &KekInfo) -> CommandOutput {
     CommandOutput::success(kek_text(k), json!(k))
 }

@@ -8,7 +8,6 @@ use tally_domain::dsse::SigningKey;
 
 /// The stub's behaviour when it is started as a node.
 pub enum Stub {
-    /// Exits immediately.
     Exits,
     /// Runs until it is told to stop, and serves nothing.
     Runs,

@@ -54,7 +54,6 @@ pub enum Source {
     Split(Bytes),
 }
 
-/// A draft as a file.
 #[derive(Deserialize)]
 pub struct Draft {
     file: Bytes,

@@ -36,7 +36,6 @@ const LONG_TEXTS_MAX_BYTES: usize = 512 * 1024;
 /// Maximum payments shown with a request's history. The CSV export has all of them.
 const PAYMENTS_SHOWN: u32 = 200;
 
-/// Names a request.
 #[derive(Deserialize)]
 pub struct RequestRef {
     tenant: Tenant,

@@ -16,7 +16,6 @@ use tally_policy_tools::renewal;
 /// of its validity period, but admins can still open it as a draft.
 const REUSE_MAX_MS: u64 = 4 * 24 * 3_600_000;
 
-/// The parameters of a renewal.
 #[derive(serde::Deserialize)]
 pub struct Params {
     /// The start of a scheduled renewal, in Unix milliseconds.

@@ -10,7 +10,6 @@ use tally_domain::passkey::BadAssertion;
 use tally_domain::{Reason, Refusal};
 use tally_policy::BundleVerifyError;
 
-/// The outcome of a call.
 pub type ApiResult<T> = Result<T, ApiError>;
 
 /// The answer of a call that has nothing to report.
@@ -30,7 +29,6 @@ pub struct Fault {
 pub enum ApiError {
     /// The node refuses, as it would over gRPC.
     Refused(Refusal),
-    /// Nobody is logged in.
     LoggedOut,
     /// The passkey is not in the active bundle, or is not authorised for this call.
     UnknownPasskey,
@@ -41,7 +39,6 @@ pub enum ApiError {
 }
 
 impl ApiError {
-    /// The HTTP status.
     pub fn status(&self) -> StatusCode {
         match self {
             Self::Refused(refusal) if refusal.reason == Reason::Acl => StatusCode::FORBIDDEN,
@@ -93,7 +90,6 @@ impl From<BundleVerifyError> for ApiError {
     }
 }
 
-/// Encodes a call's answer.
 pub fn encode(answer: impl Serialize) -> ApiResult<String> {
     Ok(serde_json::to_string(&answer).map_err(|_| Reason::Bug)?)
 }

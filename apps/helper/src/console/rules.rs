@@ -93,7 +93,6 @@ pub fn active_files(console: &Console, user: &ConsoleUser) -> ApiResult<ActiveFi
     blocking::run(|| Ok(ActiveFiles { files: file_texts(&console.bundles.signed_blocking(user.bundle.digest())?)? }))
 }
 
-/// A search of the lists.
 #[derive(serde::Deserialize)]
 pub struct PayeeSearch {
     text: String,

@@ -27,7 +27,6 @@ pub struct SearchParams {
     language: Language,
 }
 
-/// The parameters of a report.
 #[derive(Deserialize)]
 pub struct ReportParams {
     since: u64,

@@ -38,7 +38,6 @@ const SESSIONS_MAX: usize = 8;
 /// Maximum logins per user within a challenge's lifetime. Each one is kept in memory.
 const LOGINS_MAX: usize = 64;
 
-/// The sessions of a node.
 pub struct Sessions {
     /// Authenticates the challenges issued since this start, so that anonymous visitors create no server-side state.
     key: hmac::Key,
@@ -63,11 +62,9 @@ struct Session {
 /// A logged-in console user, with the bundle that was active when the call arrived.
 #[derive(Clone)]
 pub struct ConsoleUser {
-    /// The user's name.
     pub user_name: ApproverName,
     /// The user's read permissions.
     pub access: UserAccess,
-    /// The bundle.
     pub bundle: Arc<Bundle>,
     session: Digest,
     passkey: Digest,
@@ -185,7 +182,6 @@ impl Sessions {
         Some(ConsoleUser { access: bundle.user_access(&user_name), user_name, bundle, session: id, passkey })
     }
 
-    /// Logs out.
     pub fn log_out(&self, user: &ConsoleUser) {
         self.state().by_token_hash.remove(&user.session);
     }

@@ -36,7 +36,6 @@ pub struct SignedPayloads {
     touch: PasskeyResponse,
 }
 
-/// The passkeys that a bundle enrols.
 pub fn passkeys(bundle: &Bundle) -> impl Iterator<Item = &EnrolledPasskey> {
     bundle.console().into_iter().flat_map(|console| &console.passkeys)
 }

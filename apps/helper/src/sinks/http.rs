@@ -53,7 +53,6 @@ struct Payload<'a> {
     signing: Option<(&'a Secrets, &'a str)>,
 }
 
-/// An endpoint.
 pub(super) struct HttpSink {
     host: String,
     port: u16,

@@ -40,7 +40,6 @@ enum Login {
     Password(String, Zeroizing<String>),
 }
 
-/// One connection to the NATS cluster.
 pub(super) struct NatsConnection<'a> {
     sink: &'a NatsSink,
     client: Client,

@@ -167,7 +167,6 @@ impl<'a> Publisher<'a> {
     }
 }
 
-/// The hash of the event's log entry.
 fn entry_hash(event: &CloudEvent) -> Option<Digest> {
     hex::FromHex::from_hex(event.json().pointer("/data/leaf/hash")?.as_str()?).ok().map(Digest)
 }

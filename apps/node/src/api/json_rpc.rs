@@ -50,7 +50,6 @@ const BUFFER_MAX_BYTES: usize = 16 * 1024;
 /// How long shutdown waits for calls in progress: the longest that a signature may take.
 const DRAIN_MAX: Duration = Duration::from_secs(20);
 
-/// The endpoint of one node.
 pub struct Endpoint {
     node: Arc<Node>,
     config: Rpc,

@@ -24,13 +24,11 @@ pub struct Visibility {
 }
 
 impl Visibility {
-    /// Unrestricted visibility.
     pub const UNRESTRICTED: Self = Self { tenant: None, has_auditor_role: true, is_sole_tenant: false };
 
     /// Only what every caller may see.
     pub const NO_TENANT: Self = Self { tenant: None, has_auditor_role: false, is_sole_tenant: false };
 
-    /// The visibility of a client in the roster.
     pub fn for_client(client: &RosterClient, roster: &Roster) -> Self {
         let is_sole_tenant = roster.clients.iter().all(|other| other.tenant == client.tenant);
         Self { tenant: Some(client.tenant.clone()), has_auditor_role: is_auditor(client), is_sole_tenant }

@@ -36,7 +36,6 @@ const SEALING_KEY: SealingKeyId = SealingKeyId(*b"tally/v1/restore");
 struct RestoreContext {
     /// The node, which does not serve.
     node: Arc<Node>,
-    /// The backup directory.
     backup_dir: BackupDir,
     /// The backups of this cluster, whichever node wrote them.
     files: Vec<StoredBackup>,
@@ -44,7 +43,6 @@ struct RestoreContext {
     grant: Grant,
 }
 
-/// The result of a restore.
 #[derive(Debug, Default)]
 pub struct RestoreReport {
     /// A message for each key that was restored, needed no action, or is not in this backup.

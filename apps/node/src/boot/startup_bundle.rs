@@ -14,7 +14,6 @@ use tally_ports::store::{BundleRow, BundleWrite, Store, Write};
 
 /// The bundle, and the write that records it at the node's first start.
 pub struct StartupBundle {
-    /// The active bundle.
     pub bundle: Bundle,
     /// At the first start: the write, and the signed bundle for the log if there is one.
     pub initial_write: Option<(Write, Option<Vec<u8>>)>,

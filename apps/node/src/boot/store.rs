@@ -21,7 +21,6 @@ const SEALING_KEY: SealingKeyId = SealingKeyId(*b"tally/v1/journal");
 
 /// A store that accepts write batches.
 pub struct WritableStore {
-    /// The store.
     pub store: Arc<SqliteStore>,
     /// The lease, if the node has replicas.
     pub ownership: Option<Arc<Ownership>>,

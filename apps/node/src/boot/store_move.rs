@@ -21,7 +21,6 @@ pub enum Destination {
     Sqlite,
 }
 
-/// The result of a move.
 pub struct MoveReport {
     to: Destination,
     dry_run: bool,

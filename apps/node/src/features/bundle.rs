@@ -89,7 +89,6 @@ impl BundleContext {
     }
 }
 
-/// A bundle's state at this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BundleState {
     /// The bundle decides requests.
@@ -100,7 +99,6 @@ pub enum BundleState {
     TimeLocked,
     /// No time lock remains, so this node may vote for the bundle.
     Ready,
-    /// A node has vetoed it.
     Vetoed,
     /// Another bundle has replaced this bundle's predecessor.
     Overtaken,
@@ -117,11 +115,8 @@ pub enum BundleState {
 
 /// A bundle that this node knows.
 pub struct KnownBundle {
-    /// The bundle.
     pub row: BundleRow,
-    /// Its vetoes.
     pub vetoes: Vec<VetoRow>,
-    /// Its state.
     pub state: BundleState,
     /// Whether this node's latest vote for the active bundle's successor is for this bundle.
     pub has_vote: bool,

@@ -57,7 +57,6 @@ enum Position {
     End,
 }
 
-/// The cards of one page.
 struct Page {
     cards: Vec<(TokenRow, CardRecord)>,
     left_out: u32,

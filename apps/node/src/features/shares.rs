@@ -39,11 +39,9 @@ pub const KEYS_MAX: usize = 100_000;
 pub struct SharesContext {
     core: Arc<Core>,
     bans: Arc<Bans>,
-    /// The backups of the shares.
     pub backup: Arc<BackupContext>,
     health: ShareHealth,
     epochs: Epochs,
-    /// Wakes [`maintain`].
     wake: tokio::sync::Notify,
 }
 

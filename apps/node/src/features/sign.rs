@@ -94,7 +94,6 @@ impl SignContext {
         &self.sessions
     }
 
-    /// The presignature pool.
     pub fn presignatures(&self) -> &Arc<Pool> {
         &self.presignatures
     }

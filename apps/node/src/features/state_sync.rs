@@ -24,7 +24,6 @@ use tally_signer::state_sync::{self, CertifiedKey, KeyControl, PAGE_ROWS, SyncHo
 /// vote.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
-/// The state and handles for state sync.
 pub struct StateSyncContext {
     core: Arc<Core>,
     shares: Arc<SharesContext>,

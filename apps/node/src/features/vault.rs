@@ -83,7 +83,6 @@ pub fn with_domain<T>(
     Ok((admit(verified, view, loaded.as_deref())?, loaded.ok_or(Reason::Bug)?))
 }
 
-/// An index key's id on the HSM.
 pub fn index_id(row: &IndexKeyRow) -> IndexKeyId {
     IndexKeyId(row.object)
 }

@@ -35,12 +35,9 @@ pub struct Caller {
     expires_at: UnixMillis,
 }
 
-/// A name in a certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum CertificateName {
-    /// A node of a cluster.
     Node(ClusterId, NodeName),
-    /// A client of a cluster.
     Client(ClusterId, ClientId),
 }
 
@@ -132,12 +129,10 @@ impl Caller {
         matches!(self.certificate_name(), Some(CertificateName::Node(..)))
     }
 
-    /// The roster's node that this caller is.
     pub fn node<'a>(&self, roster: &'a Roster) -> Option<&'a RosterNode> {
         self.node_ignoring_expiry(roster).filter(|_| !self.is_expired())
     }
 
-    /// The roster's client that this caller is.
     pub fn client<'a>(&self, roster: &'a Roster) -> Option<&'a RosterClient> {
         self.client_ignoring_expiry(roster).filter(|_| !self.is_expired())
     }
@@ -196,7 +191,6 @@ impl Caller {
     }
 }
 
-/// When a certificate expires.
 pub fn expires_at(certificate: &[u8]) -> Option<UnixMillis> {
     X509Certificate::from_der(certificate).ok().map(|(_, cert)| not_after(&cert))
 }

@@ -21,7 +21,6 @@ pub struct CoalescingStream<S> {
 }
 
 impl<S: AsyncWrite> CoalescingStream<S> {
-    /// Wraps a stream.
     pub fn new(inner: S) -> Self {
         Self { inner: BufWriter::new(inner), has_more: false, yields: 0 }
     }

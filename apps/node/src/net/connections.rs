@@ -41,7 +41,6 @@ const ACCEPTED_MAX: usize = 32;
 /// from all clients.
 pub const SHED_REASONS: [&str; 3] = ["handshakes", "caller", "clients"];
 
-/// The connections of a node.
 pub struct Connections {
     state: Mutex<State>,
     /// The certificates that callers have shown.

@@ -16,7 +16,6 @@ pub struct RunningBurst {
 /// How long bursts took.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct BurstTiming {
-    /// Time on a processor.
     pub cpu_time: Duration,
     /// Time waiting for a processor.
     pub wait_time: Duration,
@@ -35,7 +34,6 @@ impl QueuedBurst {
 }
 
 impl RunningBurst {
-    /// Ends the burst.
     pub fn finish(self) -> BurstTiming {
         let cpu_time = thread_cpu_time().saturating_sub(self.cpu_time_before);
         BurstTiming { cpu_time, wait_time: self.queued_at.elapsed().saturating_sub(cpu_time) }

@@ -14,7 +14,6 @@ pub const HEADER: &str = "tally-caller";
 
 const CONTEXT: &[u8] = b"tally/v1/caller";
 
-/// The header's value.
 pub fn header(key: &JournalKey, caller: &Caller) -> Option<HeaderValue> {
     BASE64_STANDARD.encode(key.seal(CONTEXT, caller.to_line().into_bytes()).ok()?).try_into().ok()
 }

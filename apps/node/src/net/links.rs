@@ -58,7 +58,6 @@ const ANNOUNCEMENTS_MAX: usize = 1_024;
 /// Maximum multiplexed streams from one peer. It needs one, and more only while older ones are ending.
 const STREAMS_MAX: usize = 8;
 
-/// A client for a peer's service.
 pub type PeerClient = PeerServiceClient<InterceptedService<Channel, PeerInterceptor>>;
 
 type PeerInterceptor = fn(tonic::Request<()>) -> Result<tonic::Request<()>, tonic::Status>;
@@ -95,7 +94,6 @@ pub struct PeerStatus {
     pub edition: Option<u32>,
     /// The level of its HSM, or `None` before its first heartbeat.
     pub hsm_level: Option<HsmLevel>,
-    /// Digest of its bundle.
     pub bundle_digest: Vec<u8>,
     /// Its clock minus ours, at its last heartbeat.
     pub clock_offset_ms: i64,
@@ -227,7 +225,6 @@ impl Peers {
         self.link(peer)?.streams.clone().try_acquire_owned().ok()
     }
 
-    /// Returns this node's view of a peer.
     pub fn status(&self, peer: &NodeName) -> PeerStatus {
         self.link(peer).map(|l| l.status.lock().clone()).unwrap_or_default()
     }
@@ -277,7 +274,6 @@ impl Peers {
         names
     }
 
-    /// Updates a peer's status.
     pub fn update_status(&self, peer: &NodeName, change: impl FnOnce(&mut PeerStatus)) {
         if let Some(link) = self.link(peer) {
             let mut status = link.status.lock();

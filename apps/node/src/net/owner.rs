@@ -41,7 +41,6 @@ pub fn response_context(sealed: &[u8]) -> Vec<u8> {
 
 type QueuedBatch = (PreparedBatch, oneshot::Sender<()>);
 
-/// The link to one owner.
 pub struct OwnerLink {
     key: Arc<JournalKey>,
     call_channels: Vec<Channel>,

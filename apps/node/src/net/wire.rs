@@ -31,7 +31,6 @@ pub fn envelope_from_proto(envelope: Option<v1::Envelope>) -> Result<Envelope, R
     Ok(Envelope { payload: e.payload, payload_type: e.payload_type, signatures })
 }
 
-/// An envelope on the wire.
 pub fn envelope_to_proto(e: &Envelope) -> v1::Envelope {
     let signatures = e
         .signatures

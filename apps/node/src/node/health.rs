@@ -20,7 +20,6 @@ use tally_ports::store::{NamedBucket, StoreError};
 use tally_proto::v1;
 use tally_store::SqliteStore;
 
-/// The latest measurements.
 #[derive(Default)]
 pub struct Measurements {
     pub space: Option<DiskSpace>,

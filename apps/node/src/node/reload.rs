@@ -6,13 +6,11 @@ use tally_domain::UnixMillis;
 /// How a reload ended.
 #[derive(Debug, Clone)]
 pub struct ReloadOutcome {
-    /// When it ended.
     pub at: UnixMillis,
     /// The error that kept the previous files in use, or `None` on success.
     pub fault: Option<String>,
 }
 
-/// The last reload.
 #[derive(Default)]
 pub struct LastReload(Mutex<Option<ReloadOutcome>>);
 
@@ -22,7 +20,6 @@ impl LastReload {
         self.0.lock().clone()
     }
 
-    /// Records the outcome of a reload.
     pub fn record(&self, outcome: ReloadOutcome) {
         *self.0.lock() = Some(outcome);
     }

@@ -54,7 +54,6 @@ pub const PENDING_MAX: usize = 1_000;
 
 /// A decoded request of a kind that can require approval.
 pub enum DecodedRequest {
-    /// To sign with a threshold key.
     Threshold(Box<SignRequest>),
     /// To sign with a key in some node's HSM.
     Hsm(Box<HsmSignRequest>),
@@ -64,7 +63,6 @@ pub enum DecodedRequest {
     KeyRetirement(Box<VerifiedIntent>, RetirementRequest, u32),
     /// To create new shares of a key, with the number of votes required.
     Shares(Box<VerifiedIntent>, Box<ChangeShares>, u32),
-    /// To import a key.
     Import(Box<VerifiedIntent>, Box<ImportKey>),
     /// To create a key, change a KEK or a token domain, or lift freezes, with the number of nodes that must agree.
     Administration(Box<VerifiedIntent>, Box<AdminRequest>, u32),
@@ -84,7 +82,6 @@ impl DecodedRequest {
         }
     }
 
-    /// The request.
     pub fn verified(&self) -> &VerifiedIntent {
         match self {
             Self::Threshold(decoded) => decoded.verified(),

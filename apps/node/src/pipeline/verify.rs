@@ -14,7 +14,6 @@ use tally_signer::admit::VerifiedIntent;
 /// A client's call, with a signed message that is not yet verified.
 #[derive(Clone)]
 pub struct Call {
-    /// The pipeline of the node that is called.
     pub ctx: Arc<Pipeline>,
     /// The client that TLS has identified.
     pub client: ClientId,
@@ -48,9 +47,7 @@ impl Call {
 
 /// A request whose signature this node has checked.
 pub struct Request {
-    /// This node's pipeline.
     pub ctx: Arc<Pipeline>,
-    /// The intent.
     pub verified: VerifiedIntent,
     /// Its sender, for the log.
     pub origin: IntentSender,

@@ -55,7 +55,6 @@ fn damaged(detail: String) -> StoreError {
     StoreError::Damaged { detail }
 }
 
-/// This node's audit log.
 pub struct AuditLog {
     store: Arc<SqliteStore>,
     archived: Arc<ArchiveReader>,

@@ -18,7 +18,6 @@ const BUCKETS_MAX: usize = 8 * BATCH_BUCKETS_MAX;
 /// A bucket with more reservations than this stays in a full cache, because it is slow to reread.
 const CHEAP_RESERVATIONS_MAX: usize = 64;
 
-/// The cached limit buckets.
 #[derive(Default)]
 pub struct BucketCache {
     buckets: Mutex<HashMap<BucketId, CachedBucket>>,
@@ -152,7 +151,6 @@ fn get_or_load<'a>(
 }
 
 impl BatchReservations {
-    /// Collects the reservations in a write batch.
     pub fn from_batch(batch: &WriteBatch) -> Self {
         let reservations = batch.writes.iter().filter_map(|write| match write {
             Write::ReserveBudget { claimant, reservations, .. } => Some((claimant.clone(), reservations.clone())),

@@ -14,7 +14,6 @@ use tally_ports::store::Store;
 /// A key in an HSM as this node knows it.
 #[derive(Debug, Clone)]
 pub struct HsmKeyEntry {
-    /// The key's record.
     pub record: Arc<HsmKeyRecord>,
     /// The quorum certificate, once a majority of nodes has signed the record.
     pub certificate: Option<Arc<HsmKeyCertificate>>,
@@ -38,7 +37,6 @@ impl HsmKeyEntry {
     }
 }
 
-/// All keys in HSMs.
 #[derive(Default)]
 pub struct HsmKeys {
     entries: RwLock<HashMap<KeyName, HsmKeyEntry>>,
@@ -75,12 +73,10 @@ impl HsmKeys {
         }
     }
 
-    /// One key.
     pub fn get(&self, name: &KeyName) -> Option<HsmKeyEntry> {
         self.entries.read().get(name).cloned()
     }
 
-    /// One key, if it belongs to this tenant.
     pub fn get_for_tenant(&self, tenant: &Tenant, name: &KeyName) -> Option<HsmKeyEntry> {
         self.get(name).filter(|entry| entry.record.tenant == *tenant)
     }

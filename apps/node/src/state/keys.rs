@@ -18,7 +18,6 @@ use tally_signer::shares::check_epoch;
 /// A key as this node holds it.
 #[derive(Debug, Clone)]
 pub struct KeyEntry {
-    /// The key's record.
     pub record: Arc<KeyRecord>,
     /// The key's state: only an active key signs.
     pub state: KeyState,
@@ -26,7 +25,6 @@ pub struct KeyEntry {
 
 type DecryptedShare = (Epoch, Arc<KeyShare>);
 
-/// All keys of this node.
 #[derive(Default)]
 pub struct Keys {
     entries: RwLock<BTreeMap<KeyName, KeyEntry>>,
@@ -96,7 +94,6 @@ impl Keys {
         self.pairings.clone()
     }
 
-    /// One key.
     pub fn get(&self, name: &KeyName) -> Option<KeyEntry> {
         self.entries.read().get(name).cloned()
     }

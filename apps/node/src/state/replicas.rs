@@ -14,7 +14,6 @@ pub enum Replication {
     Standalone,
     /// This replica runs the node.
     Owner {
-        /// Its lease.
         ownership: Arc<Ownership>,
         /// The number of write batches that it has committed for followers.
         follower_batches: AtomicU64,
@@ -48,7 +47,6 @@ impl Replication {
         matches!(self, Self::Follower { .. })
     }
 
-    /// Returns the lease, if this replica is the owner.
     pub fn ownership(&self) -> Option<&Arc<Ownership>> {
         if let Self::Owner { ownership, .. } = self { Some(ownership) } else { None }
     }

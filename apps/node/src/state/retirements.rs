@@ -17,11 +17,9 @@ pub struct RetiredKey {
     pub state: RetirementState,
     /// The content of the certified vote.
     pub vote: RetirementVote,
-    /// The quorum certificate.
     pub certificate: RetirementCertificate,
 }
 
-/// All retired and destroyed keys.
 #[derive(Default)]
 pub struct KeyRetirements {
     retired: RwLock<BTreeMap<KeyName, Arc<RetiredKey>>>,
@@ -51,7 +49,6 @@ impl KeyRetirements {
         self.retired.write().insert(retired.vote.key.clone(), Arc::new(retired));
     }
 
-    /// One key, if it is retired or destroyed.
     pub fn get(&self, key: &KeyName) -> Option<Arc<RetiredKey>> {
         self.retired.read().get(key).cloned()
     }

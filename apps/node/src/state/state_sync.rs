@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tally_domain::{Reason, Refusal};
 use tally_ports::store::{Store, StoreError};
 
-/// The status of this machine's state sync.
 pub struct StateSyncStatus {
     in_progress: AtomicBool,
 }
@@ -19,7 +18,6 @@ impl StateSyncStatus {
         Ok(Self { in_progress: store.state_sync()?.is_some_and(|row| !row.finished).into() })
     }
 
-    /// Whether state sync is still in progress.
     pub fn in_progress(&self) -> bool {
         self.in_progress.load(Ordering::Acquire)
     }

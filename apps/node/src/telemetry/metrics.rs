@@ -32,7 +32,6 @@ const BUCKETS: [f64; 14] = [0.0005, 0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.
 type Labels = Vec<(&'static str, String)>;
 type Constructor<M> = fn() -> M;
 
-/// All metrics of one node.
 pub struct Metrics {
     registry: Registry,
     counters: HashMap<&'static str, Series<Counter>>,
@@ -45,13 +44,10 @@ pub struct Metrics {
 /// Number and total time of a stage's runs so far, which cannot be read back from a histogram.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct StageTotal {
-    /// Number of runs.
     pub count: u64,
-    /// Their total time.
     pub time: Duration,
 }
 
-/// All series of one metric.
 struct Series<M> {
     family: Family<Labels, M, Constructor<M>>,
     /// The same series, because a lookup in `family` allocates every label value.
@@ -139,7 +135,6 @@ impl Metrics {
         }
     }
 
-    /// Sets a gauge.
     pub fn set(&self, metric: &Metric, labels: &[&str], value: f64) {
         if let Some(series) = self.gauges.get(metric.name) {
             series.with_labels(metric, labels).set(value);

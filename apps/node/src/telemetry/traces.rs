@@ -41,7 +41,6 @@ impl Exporter {
         Self(SdkTracerProvider::builder().with_batch_exporter(destination).with_sampler(sampler).build())
     }
 
-    /// The subscriber's layer that exports spans.
     pub fn layer<S: Subscriber + for<'a> LookupSpan<'a> + Send + Sync>(&self) -> Box<dyn Layer<S> + Send + Sync> {
         let is_own_target = |target: &str| target == TRACE || target == CRATE || target.starts_with("tally_node::");
         tracing_opentelemetry::layer()

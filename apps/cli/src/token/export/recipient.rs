@@ -49,7 +49,6 @@ struct ListedKey<'a> {
 }
 
 impl Recipient {
-    /// Runs the command.
     pub fn run(self) -> anyhow::Result<CommandOutput> {
         let refuse = |why: String| UsageError(format!("{}: {why}", self.key_file.display()));
         let bytes = input::read_limited(&self.key_file, FILE_MAX_BYTES)?;

@@ -14,7 +14,6 @@ fn path(digest: Digest) -> PathBuf {
     Path::new(DRAFTS_DIR).join(format!("{digest}.bundle"))
 }
 
-/// A stored draft.
 pub struct StoredDraft {
     pub digest: Digest,
     pub signed: SignedBundle,

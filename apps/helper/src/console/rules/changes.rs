@@ -100,7 +100,6 @@ pub fn of_proposal(console: &Console, proposed: Digest, user: &ConsoleUser) -> A
     Ok((shown, hidden))
 }
 
-/// The changes from the `active` bundle to the `next`.
 pub fn describe(console: &Console, active: &Bundle, next: &Bundle) -> ApiResult<Vec<ShownChange>> {
     Ok(compare(console, active, next)?.changes.into_iter().map(|change| change.shown).collect())
 }

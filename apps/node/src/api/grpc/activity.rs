@@ -17,7 +17,6 @@ use tally_proto::v1;
 use tally_proto::v1::activity_service_server::{ActivityService, ActivityServiceServer};
 use tonic::{Request, Response, Status};
 
-/// One node's service.
 pub struct ActivityApi(Arc<Node>);
 
 /// `ActivityService`. A summary of balances is larger than an ordinary message, whose maximum size is `limit`.

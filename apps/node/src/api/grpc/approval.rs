@@ -15,10 +15,8 @@ use tally_proto::v1;
 use tally_proto::v1::approval_service_server::{ApprovalService, ApprovalServiceServer};
 use tonic::{Request, Response, Status};
 
-/// One node's service for approvals.
 pub struct ApprovalApi(Arc<Node>);
 
-/// `ApprovalService`.
 pub fn service(node: Arc<Node>, limit: usize) -> ApprovalServiceServer<ApprovalApi> {
     ApprovalServiceServer::new(ApprovalApi(node)).max_decoding_message_size(limit)
 }

@@ -22,10 +22,8 @@ const MESSAGE_MAX_BYTES: usize = 1024 * 1024;
 /// The number of messages buffered for a slow reader.
 const READ_AHEAD: usize = 2;
 
-/// The log of one node.
 pub struct AuditApi(Arc<Node>);
 
-/// `AuditService`.
 pub fn service(node: Arc<Node>, limit: usize) -> AuditServiceServer<AuditApi> {
     AuditServiceServer::new(AuditApi(node)).max_decoding_message_size(limit)
 }

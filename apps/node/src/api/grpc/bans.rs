@@ -25,7 +25,6 @@ pub fn bans(node: &Node, visibility: &Visibility) -> Vec<v1::Ban> {
     out.collect()
 }
 
-/// The bans that peers report.
 pub fn peer_bans(node: &Node, visibility: &Visibility) -> Vec<v1::HeardBan> {
     let mut reported = Vec::new();
     for reporter in node.peers.by_reachability() {

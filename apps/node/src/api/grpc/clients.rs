@@ -31,20 +31,16 @@ use tally_proto::v1::node_service_server::{NodeService, NodeServiceServer};
 use tally_proto::v1::signing_service_server::{SigningService, SigningServiceServer};
 use tonic::{Request, Response, Status};
 
-/// One node's services for clients.
 pub struct ClientApi(pub(super) Arc<Node>);
 
-/// `SigningService`.
 pub fn signing(node: Arc<Node>, limit: usize) -> SigningServiceServer<ClientApi> {
     SigningServiceServer::new(ClientApi(node)).max_decoding_message_size(limit)
 }
 
-/// `KeyService`.
 pub fn key(node: Arc<Node>, limit: usize) -> KeyServiceServer<ClientApi> {
     KeyServiceServer::new(ClientApi(node)).max_decoding_message_size(limit)
 }
 
-/// `NodeService`.
 pub fn node(node: Arc<Node>, limit: usize) -> NodeServiceServer<ClientApi> {
     NodeServiceServer::new(ClientApi(node)).max_decoding_message_size(limit)
 }

@@ -18,10 +18,8 @@ use tonic::{Request, Response, Status};
 /// The size of one chunk, plus the three small fields sent with it.
 const MESSAGE_MAX_BYTES: usize = UPLOAD_CHUNK_BYTES + 128;
 
-/// The service's state.
 pub struct ContentApi(Arc<Node>);
 
-/// The service.
 pub fn service(node: Arc<Node>) -> ContentServiceServer<ContentApi> {
     ContentServiceServer::new(ContentApi(node)).max_decoding_message_size(MESSAGE_MAX_BYTES)
 }

@@ -112,7 +112,6 @@ async fn stream_events(
     Ok(())
 }
 
-/// The status of the node's event sinks.
 pub fn sinks(node: &Node) -> Vec<v1::SinkStatus> {
     let size = node.health.measurements().log_size;
     let to_status =

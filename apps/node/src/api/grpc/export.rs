@@ -28,14 +28,12 @@ const STALL_MAX: Duration = Duration::from_secs(60);
 type Responses = mpsc::Sender<Result<v1::ExportCardsResponse, Status>>;
 type ResponseStream = ReceiverStream<Result<v1::ExportCardsResponse, Status>>;
 
-/// One node's service.
 pub struct ExportApi {
     node: Arc<Node>,
     /// Exports take turns, page by page. Together they use one core and one HSM session, and leave the rest to signing.
     turn: Arc<Mutex<()>>,
 }
 
-/// `ExportService`.
 pub fn service(node: Arc<Node>) -> ExportServiceServer<ExportApi> {
     ExportServiceServer::new(ExportApi { node, turn: Arc::default() }).max_decoding_message_size(MESSAGE_MAX_BYTES)
 }

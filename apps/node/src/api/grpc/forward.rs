@@ -12,12 +12,10 @@ use tonic::{Request, Response, Status};
 /// Maximum message size: an intent, and the values of a route's parameters.
 const MESSAGE_MAX_BYTES: usize = 2 * tally_domain::intent::ENVELOPE_MAX_BYTES;
 
-/// `ForwardService`.
 pub fn service(node: Arc<Node>) -> ForwardServiceServer<ForwardApi> {
     ForwardServiceServer::new(ForwardApi(node)).max_decoding_message_size(MESSAGE_MAX_BYTES)
 }
 
-/// See [`service()`].
 pub struct ForwardApi(Arc<Node>);
 
 service!(ForwardService for ForwardApi {

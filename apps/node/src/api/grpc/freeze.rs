@@ -12,10 +12,8 @@ use tally_proto::v1;
 use tally_proto::v1::freeze_service_server::{FreezeService, FreezeServiceServer};
 use tonic::{Request, Response, Status};
 
-/// One node's service for freezes.
 pub struct FreezeApi(Arc<Node>);
 
-/// `FreezeService`.
 pub fn service(node: Arc<Node>, limit: usize) -> FreezeServiceServer<FreezeApi> {
     FreezeServiceServer::new(FreezeApi(node)).max_decoding_message_size(limit)
 }

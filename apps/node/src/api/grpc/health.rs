@@ -9,7 +9,6 @@ use tally_domain::health::Outage;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
-/// The services that use keys.
 const KEY_SERVICES: [&str; 4] =
     ["tally.v1.SigningService", "tally.v1.KeyService", "tally.v1.KeyWrapService", "tally.v1.TokenService"];
 

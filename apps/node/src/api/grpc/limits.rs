@@ -29,10 +29,8 @@ const RANGES_MAX: usize = 512;
 /// accept.
 const ALL_RANGES_MAX: usize = 64 * 1024;
 
-/// One node's service.
 pub struct LimitApi(Arc<Node>);
 
-/// `LimitService`.
 pub fn service(node: Arc<Node>, limit: usize) -> LimitServiceServer<LimitApi> {
     LimitServiceServer::new(LimitApi(node)).max_decoding_message_size(limit)
 }

@@ -49,7 +49,6 @@ pub struct PolicyApi {
     explanations: Arc<Semaphore>,
 }
 
-/// `PolicyService`.
 pub fn service(node: Arc<Node>) -> PolicyServiceServer<PolicyApi> {
     let [replays, explanations] = [1, EXPLANATIONS_MAX].map(|permits| Arc::new(Semaphore::new(permits)));
     PolicyServiceServer::new(PolicyApi { node, replays, explanations }).max_decoding_message_size(MESSAGE_MAX_BYTES)

@@ -26,10 +26,8 @@ use tonic::{Request, Response, Status};
 /// Maximum clock skew between a follower and the owner. A follower may misjudge an expiry by this much.
 const CLOCK_SKEW_MAX_MS: u64 = 2_000;
 
-/// One node's service.
 pub struct ReplicaApi(Arc<Node>);
 
-/// `ReplicaService`.
 pub fn service(node: Arc<Node>) -> ReplicaServiceServer<ReplicaApi> {
     ReplicaServiceServer::new(ReplicaApi(node)).max_decoding_message_size((BATCHES_PER_CALL_MAX + 1) * BATCH_BYTES_MAX)
 }

@@ -46,7 +46,6 @@ pub async fn sign_one(
     work.await.map_err(|_| refused(Reason::Bug))?.map_err(|r| status(&r))
 }
 
-/// The answers of a stream.
 pub type ResponseStream = ReceiverStream<Result<v1::BatchSignResponse, Status>>;
 
 /// Signs the intents of a stream until the client ends it or the node stops. Intents already in progress still get a

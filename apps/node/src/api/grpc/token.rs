@@ -44,10 +44,8 @@ const PREPARING_MAX: usize = 2;
 /// The state shown for a token domain with another home node. This node knows only that the domain exists.
 const REMOTE_DOMAIN_STATE: &str = "at its home";
 
-/// One node's service.
 pub struct TokenApi(Arc<Node>);
 
-/// `TokenService`.
 pub fn service(node: Arc<Node>) -> TokenServiceServer<TokenApi> {
     TokenServiceServer::new(TokenApi(node)).max_decoding_message_size(MESSAGE_MAX_BYTES)
 }

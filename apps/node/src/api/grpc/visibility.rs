@@ -5,7 +5,6 @@ pub use crate::api::visibility::{Visibility, tenant_for_field};
 use crate::node::Node;
 use tonic::{Request, Status};
 
-/// The visibility of a request's caller.
 pub fn visibility<T>(node: &Node, request: &Request<T>) -> Result<Visibility, Status> {
     Ok(Visibility::for_client(&client(node, request)?, node.bundle().roster()))
 }

@@ -56,7 +56,6 @@ const ENTRIES_MAX: u32 = 256;
 /// The number of messages buffered for a slow watcher. Reading pauses when the buffer is full, which bounds memory use.
 const SEND_BUFFER: usize = 2;
 
-/// The stream that a watcher gets.
 pub type RequestStream = ReceiverStream<Result<v1::WatchRequestsResponse, Status>>;
 
 /// Starts a watcher at a cursor.

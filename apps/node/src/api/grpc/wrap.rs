@@ -22,10 +22,8 @@ use tonic::{Request, Response, Status};
 /// Maximum message size: an intent, wrapped data (larger than any plaintext), and framing.
 const MESSAGE_MAX_BYTES: usize = ENVELOPE_MAX_BYTES + BLOB_MAX_BYTES + 256;
 
-/// One node's service.
 pub struct KeyWrapApi(Arc<Node>);
 
-/// `KeyWrapService`.
 pub fn service(node: Arc<Node>) -> KeyWrapServiceServer<KeyWrapApi> {
     KeyWrapServiceServer::new(KeyWrapApi(node)).max_decoding_message_size(MESSAGE_MAX_BYTES)
 }

@@ -7,9 +7,7 @@ use tally_domain::{HsmPublicKey, KeyName, Scheme};
 /// A key that the endpoint may use.
 #[derive(Debug, Clone)]
 pub struct Account {
-    /// The address with its checksum.
     pub address: String,
-    /// The account's entry in the configuration.
     pub configured: config::Account,
 }
 

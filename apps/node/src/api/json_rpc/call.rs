@@ -6,7 +6,6 @@ use serde_json::Value;
 use tally_chains::{TransactionRequest, declared_chain, parse_evm_address_on};
 use tally_domain::{ContentKind, PayloadKind, Purpose};
 
-/// All methods.
 pub const METHODS: [&str; 7] = [
     "eth_accounts",
     "eth_chainId",
@@ -25,22 +24,18 @@ pub fn label(method: &str) -> &'static str {
 /// A call with parsed parameters. Every node decodes the content to be signed again.
 #[derive(Debug, PartialEq)]
 pub enum Call {
-    /// `eth_accounts`
     Accounts,
-    /// `eth_chainId`
     ChainId,
     /// `eth_signTransaction`
     Transaction {
         /// The account that signs.
         from: [u8; 20],
-        /// The transaction.
         request: Box<TransactionRequest>,
     },
     /// `eth_signTypedData`, `eth_signTypedData_v4`, `eth_sign`, `personal_sign`
     Message {
         /// The account that signs.
         signer: [u8; 20],
-        /// The message.
         message: OffChainMessage,
     },
 }

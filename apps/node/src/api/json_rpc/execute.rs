@@ -55,7 +55,6 @@ pub struct CallContext<'a> {
     pub until: Instant,
 }
 
-/// Executes a call and returns its result.
 pub async fn execute(
     endpoint: &Arc<Endpoint>,
     context: CallContext<'_>,

@@ -11,14 +11,11 @@ const BATCH_MAX: usize = 100;
 /// Maximum length of a string ID. Libraries use a counter or a UUID.
 const ID_MAX_BYTES: usize = 128;
 
-/// A call as received.
 #[derive(Debug, PartialEq)]
 pub struct RpcCall {
     /// The call's id, which the answer repeats: a number, a string or null.
     pub id: Value,
-    /// The method's name.
     pub method: String,
-    /// The parameters.
     pub params: Vec<Value>,
 }
 
@@ -31,7 +28,6 @@ pub enum Body {
     Batch(Vec<Item>),
 }
 
-/// One item of a body.
 #[derive(Debug, PartialEq)]
 pub enum Item {
     /// A call to execute and answer.
@@ -51,7 +47,6 @@ pub struct InvalidItem {
 }
 
 impl Body {
-    /// Reads a body.
     pub fn read(bytes: &[u8]) -> Self {
         let invalid_body = |error| Self::One(Item::invalid(Value::Null, error));
         let text = match text::read(bytes) {

@@ -20,7 +20,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum reads waiting for a round. Further reads go to the owner.
 const READS_MAX: usize = 1_024;
 
-/// The owner, if there is one.
 pub type Owner = Option<(Term, Listeners)>;
 
 type TakeoverReceiver = oneshot::Receiver<Result<Ownership, ReplicaError>>;

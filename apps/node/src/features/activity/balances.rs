@@ -27,7 +27,6 @@ static WRITING: Mutex<()> = Mutex::new(());
 
 /// A summary whose signature has been verified under the active bundle.
 pub struct SignedBalances {
-    /// The summary.
     pub summary: Balances,
     /// The message that its client signed.
     pub envelope: Envelope,

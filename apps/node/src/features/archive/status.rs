@@ -112,7 +112,6 @@ impl Status {
     }
 }
 
-/// The current state.
 pub fn current(ctx: &ArchiveContext) -> Status {
     ctx.status.lock().clone()
 }

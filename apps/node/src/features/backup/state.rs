@@ -12,7 +12,6 @@ use tally_domain::{Digest, KeyName, NodeName, UnixMillis};
 
 /// The destination and encryption key for backups, from the `[recovery]` section of the configuration.
 pub struct BackupTarget {
-    /// The backup directory.
     pub backup_dir: BackupDir,
     /// The recovery key, to which backups are encrypted.
     pub key: RecoveryKey,
@@ -21,11 +20,9 @@ pub struct BackupTarget {
 /// A backup that has been read from the backup directory.
 #[derive(Debug, Clone)]
 pub struct StoredBackup {
-    /// The name of its file.
     pub file: String,
     /// SHA-256 of the file.
     pub digest: Digest,
-    /// When it was made.
     pub created_at: UnixMillis,
     /// Identifies the item that is backed up.
     pub label: Label,
@@ -38,7 +35,6 @@ pub struct StoredBackup {
 }
 
 impl StoredBackup {
-    /// Describes the backup in a file.
     pub fn from_backup(file: String, backup: &Backup) -> Self {
         let label = backup.label.clone();
         let record = share::record(backup).ok().map(Arc::new);
@@ -57,7 +53,6 @@ impl StoredBackup {
 /// Something that this node must back up.
 #[derive(Debug, Clone)]
 pub struct BackupItem {
-    /// The key's name.
     pub name: String,
     /// Its epoch or version.
     pub version: u64,
@@ -92,9 +87,7 @@ impl BackupItemState {
 /// A backup file that the node no longer needs, but that can still be decrypted.
 #[derive(Debug, Clone)]
 pub struct ObsoleteBackup {
-    /// Its name.
     pub file: String,
-    /// The reason why it is obsolete.
     pub reason: String,
     /// Why it must stay for now; `None` if it may be destroyed.
     pub retain_reason: Option<String>,
@@ -111,10 +104,8 @@ pub enum BackupCoverage {
     ShareAndCertificate,
 }
 
-/// A peer's report of its backups.
 #[derive(Default)]
 pub struct PeerBackups {
-    /// Its recovery key, if it has one.
     pub recovery_key: Option<Digest>,
     /// The peer's coverage by key name and epoch. A key that was active on this node when the report was requested, but
     /// that the peer did not list, counts as not backed up.
@@ -142,13 +133,11 @@ pub struct BackupInventory {
     pub share_errors: HashMap<KeyName, String>,
     /// The status reported by the tasks that back up items other than shares.
     pub reported: BTreeMap<BackupKind, (Vec<BackupItem>, Vec<ObsoleteBackup>)>,
-    /// The peers' reports.
     pub peers: BTreeMap<NodeName, PeerBackups>,
     /// The file name of each kind of a key's backups, with the record for which it was last computed.
     file_names: BTreeMap<(BackupKind, KeyName), (KeyRecord, String)>,
 }
 
-/// A node's backups.
 pub struct Backups {
     target: Option<Arc<BackupTarget>>,
     inventory: Mutex<BackupInventory>,
@@ -208,7 +197,6 @@ impl Backups {
         files.get(&remembered.1).is_some_and(|(_, stored)| stored.is_ok())
     }
 
-    /// The backup in this file.
     pub fn file(&self, file: &str) -> Option<StoredBackup> {
         self.inventory().files.get(file)?.1.clone().ok()
     }

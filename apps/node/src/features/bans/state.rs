@@ -12,7 +12,6 @@ use tally_ports::store::{BanRow, StoreError};
 use tally_signer::session::covers_all_ecdsa_keys;
 use tokio::sync::watch;
 
-/// All bans of this node.
 pub struct Bans {
     core: Arc<Core>,
     rows: watch::Sender<Vec<BanRow>>,
@@ -27,12 +26,10 @@ impl Bans {
         Ok(Self { core: core.clone(), rows: watch::Sender::new(core.store.bans()?) })
     }
 
-    /// All bans.
     pub fn all(&self) -> Vec<BanRow> {
         self.rows.borrow().clone()
     }
 
-    /// Whether a peer is banned for a key.
     pub fn is_banned(&self, key: &KeyName, peer: &NodeName) -> bool {
         self.find_banned(key, std::slice::from_ref(peer)).is_some()
     }

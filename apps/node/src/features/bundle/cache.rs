@@ -13,7 +13,6 @@ use tally_policy::{Bundle, SignedBundle, Trust};
 /// The number of bundles that stay loaded although nothing uses them: enough to compare one with its predecessor.
 pub(super) const RECENT_MAX: usize = 2;
 
-/// The bundles in memory.
 #[derive(Default)]
 pub(super) struct LoadedBundles {
     in_use: Mutex<Vec<(Digest, Weak<Bundle>)>>,

@@ -27,7 +27,6 @@ pub fn proposal_to_proto(ctx: &BundleContext, known: &KnownBundle) -> v1::Propos
     }
 }
 
-/// The bundle's changes to the active one.
 fn changes_from_active(ctx: &BundleContext, known: &KnownBundle) -> Vec<Change> {
     bundle::load_stored(ctx, &known.row.bundle.digest).map(|next| changes(&ctx.bundle(), &next)).unwrap_or_default()
 }

@@ -34,7 +34,6 @@ struct Outline {
 pub struct Renewal {
     /// Its version and digest.
     pub name: BundleName,
-    /// Its validity period.
     pub validity: Validity,
     /// `Scheduled`, `Held`, `Ready` or `Void`.
     pub state: BundleState,

@@ -42,7 +42,6 @@ struct Successor {
 /// A bundle's state as announced to peers: its digest and its number of vetoes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct AnnouncedState {
-    /// The bundle's digest.
     pub digest: Digest,
     /// How many vetoes it has.
     pub vetoes: usize,

@@ -20,7 +20,6 @@ const REPEATS_MAX: usize = 6;
 /// Maximum bundles offered with one heartbeat. Each has a task at the recipient, and a year of renewals fits.
 const OFFERED_MAX: usize = 64;
 
-/// The transfers in progress.
 #[derive(Default)]
 pub(super) struct Transfers {
     /// The bundle that was requested last, so that it is not read from the store again for each chunk.

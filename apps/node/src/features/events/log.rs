@@ -27,7 +27,6 @@ const BUNDLES_CACHED: usize = 4;
 /// A sink also needs this many entries before its position, because a decision's events refer to the preceding intent.
 const SINK_LOOKBACK: u64 = 4;
 
-/// The log of one node.
 pub struct NodeLog {
     ctx: Arc<EventsContext>,
     /// Cached bundles. `None` marks one that the node does not have: a directory bundle from before its last start.
@@ -36,7 +35,6 @@ pub struct NodeLog {
     activations: Option<(Digest, Vec<(UnixMillis, Digest)>)>,
 }
 
-/// A reader of the node's events.
 pub fn reader(ctx: &Arc<EventsContext>, filter: Filter) -> Reader<NodeLog> {
     let log = NodeLog { ctx: ctx.clone(), bundles: Vec::new(), activations: None };
     Reader::new(log, ctx.boot.cluster.clone(), filter)

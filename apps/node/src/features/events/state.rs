@@ -15,7 +15,6 @@ use tally_ports::store::Outbox;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-/// All sinks.
 pub struct Sinks {
     /// The sinks' own handle to the store.
     pub outbox: Arc<dyn Outbox>,
@@ -34,9 +33,7 @@ pub struct Sinks {
 /// A sink's delivery status.
 #[derive(Debug, Clone)]
 pub struct SinkProgress {
-    /// The sink.
     pub name: SinkName,
-    /// Its kind.
     pub kind: SinkKind,
     /// The first event that it has not acknowledged.
     pub next: Position,

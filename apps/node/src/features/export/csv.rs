@@ -10,7 +10,6 @@ pub fn headings(has_link_column: bool) -> String {
     format!("{HEADINGS}{}\r\n", if has_link_column { ",card.transaction_link_id" } else { "" })
 }
 
-/// The values of one line.
 pub struct Line<'a> {
     pub subject: Option<&'a str>,
     /// The month and the year.

@@ -13,13 +13,11 @@ use tally_signer::freeze::Freezes;
 /// A freeze or unfreeze, which must reach every node.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum FreezeItem {
-    /// A freeze.
     Freeze(FreezeName),
     /// A quorum certificate that lifts freezes, identified by the digest of the unfreeze intent.
     Unfreeze(Digest),
 }
 
-/// A peer's response to an item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PeerResponse {
     /// The peer has the item on its disk.

@@ -16,7 +16,6 @@ use tally_ports::store::hsm_backup::{BackupWrite, KeyCopy};
 
 type CreateResult<T> = Result<Result<T, HsmError>, Refusal>;
 
-/// Makes a KEK.
 pub async fn kek(ctx: &HsmBackupContext, id: KekId) -> CreateResult<GeneratedKek> {
     let Some(target) = ctx.backup.backups().target() else { return Ok(ctx.hsm.create_kek(id).await) };
     Ok(match create_with_backup_copy(ctx, HomeKey::Kek(id), &target.key).await? {

@@ -40,7 +40,6 @@ const GIVEN_UP: &str = "not restored: the store has continued without this backu
 #[derive(Clone, Copy)]
 struct ManifestEntry {
     file: Digest,
-    /// When that manifest was signed.
     signed_at: UnixMillis,
     /// When the newest manifest of any former machine in the backup directory was created.
     newest_at: UnixMillis,

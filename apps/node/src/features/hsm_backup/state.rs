@@ -17,7 +17,6 @@ pub struct HsmBackups {
     complete_at: AtomicU64,
     /// Whether this machine has each active key of this node. Only a restore changes that, while the node is stopped.
     pub(super) is_present: Mutex<HashMap<KeyName, bool>>,
-    /// Wakes the task.
     pub wake: Notify,
 }
 

@@ -26,7 +26,6 @@ const SUCCESSOR_ADVICE: &str = "create a successor (a threshold key, or one that
 /// The information about KEKs and token domains that the status shows. Those features depend on this one, so it cannot
 /// call them directly.
 pub trait KeyFacts: Send + Sync {
-    /// The number of a KEK's newest version.
     fn last_kek_version(&self, kek: &KeyName) -> Option<KekNumber>;
     /// Describes a token domain, if it is stored on this machine.
     fn domain(&self, domain: &TokenDomain) -> Option<DomainFacts>;

@@ -49,7 +49,6 @@ pub(super) struct CompleteBackup {
     pub complete_at: Option<RoundStart>,
 }
 
-/// When a round started.
 #[derive(Clone, Copy)]
 pub(super) struct RoundStart {
     /// The time that the status shows.

@@ -9,7 +9,6 @@ use crate::state::restore_fence;
 use tally_domain::health::{Finding, FindingKind};
 use tally_domain::{KekState, KekVersion, KeyName, Refusal, UnixMillis};
 
-/// The destructions that are pending now.
 pub(super) fn pending(keks: &Keks) -> Vec<HeldDestruction> {
     let of_version = |(_, version): (KeyName, KekVersion)| {
         Some(HeldDestruction { version_id: version.id.0.to_vec(), due_ms: version.state.destroy_at()?.0 })

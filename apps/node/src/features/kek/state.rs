@@ -10,7 +10,6 @@ use tally_domain::{KekState, KekVersion, KeyName, Refusal};
 use tally_ports::hsm::KekId;
 use tally_ports::store::Store;
 
-/// All versions of all KEKs.
 #[derive(Default)]
 pub struct Keks {
     versions: RwLock<HashMap<KeyName, Arc<Vec<KekVersion>>>>,
@@ -22,9 +21,7 @@ pub struct Keks {
 /// A key to be copied to the standby HSM.
 #[derive(Debug, Clone)]
 pub struct StandbyCopy {
-    /// The KEK.
     pub kek: KeyName,
-    /// The version.
     pub version: KekVersion,
     /// The version's key, wrapped by the transfer key.
     pub wrapped: Vec<u8>,
@@ -43,18 +40,15 @@ impl Keks {
         Ok(keks)
     }
 
-    /// The versions of one KEK, by number.
     pub fn versions(&self, kek: &KeyName) -> Arc<Vec<KekVersion>> {
         self.versions.read().get(kek).cloned().unwrap_or_default()
     }
 
-    /// Every version of every KEK.
     pub fn all(&self) -> Vec<(KeyName, KekVersion)> {
         let all = self.versions.read();
         all.iter().flat_map(|(kek, versions)| versions.iter().map(|v| (kek.clone(), *v))).collect()
     }
 
-    /// The newest version of every KEK.
     pub fn newest(&self) -> Vec<(KeyName, KekVersion)> {
         let all = self.versions.read();
         all.iter().filter_map(|(kek, versions)| Some((kek.clone(), *versions.last()?))).collect()

@@ -130,7 +130,6 @@ fn has_earlier_attempt(ctx: &KeyContext, answer: &Refusal, name: &KeyName) -> Re
     Ok(theirs.is_some_and(|theirs| theirs.plus(CLOCK_TOLERANCE_MS) < own))
 }
 
-/// The stored record of this name.
 pub fn stored_record(ctx: &KeyContext, name: &KeyName) -> Option<(KeyRecord, KeyState)> {
     let row = ctx.store.key(name).ok()??;
     KeyRecord::from_bytes(&row.record).ok().map(|record| (record, row.state))

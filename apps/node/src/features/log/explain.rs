@@ -24,7 +24,6 @@ const SLACK_MS: u64 = 10 * 60 * 1_000;
 /// its caller has given up by then.
 const ARCHIVE_SEARCH_MAX: Duration = Duration::from_secs(60);
 
-/// What the store has of a request.
 pub enum StoredRequest {
     Whole(RequestRow),
     Archived(Tombstone),

@@ -17,17 +17,12 @@ pub struct RequestEntry {
     pub index: u64,
     /// When it was written.
     pub time: UnixMillis,
-    /// The request's tenant.
     pub tenant: Tenant,
-    /// The request's id.
     pub request: RequestId,
-    /// The event that the entry records.
     pub event: RequestEvent,
 }
 
-/// An event in the history of a request.
 pub enum RequestEvent {
-    /// The node decided on it.
     Decided(Box<LoggedDecision>),
     /// An approver approved or rejected it.
     Approval(Box<(Approval, Envelope)>),
@@ -35,15 +30,12 @@ pub enum RequestEvent {
     Completed,
 }
 
-/// One decision.
 pub struct LoggedDecision {
     /// The client or node that sent the intent.
     pub from: Option<IntentSender>,
-    /// Digest of the intent.
     pub digest: Digest,
     /// The intent, or `None` if it is not the last one that the scan read before this decision.
     pub intent: Option<Intent>,
-    /// The verdict.
     pub verdict: Verdict,
     /// The bundle that decided.
     pub bundle: Digest,
@@ -53,7 +45,6 @@ pub struct LoggedDecision {
     pub limits: Vec<BucketSnapshot>,
 }
 
-/// A received intent.
 struct ReceivedIntent {
     digest: Digest,
     envelope: Envelope,

@@ -39,7 +39,6 @@ const ASSUMPTIONS: [&str; 5] = [
     "The replay excludes requests that this node never received, and key wrapping with KEKs.",
 ];
 
-/// The draft's decision on a request.
 struct DraftDecision {
     outcome: Outcome,
     exhausted: Vec<v1::LimitCharge>,

@@ -23,10 +23,8 @@ pub struct Epochs {
     leading: Mutex<HashSet<(KeyName, RequestId)>>,
 }
 
-/// A change that this node has voted for.
 #[derive(Clone, PartialEq, Eq)]
 pub struct VotedChange {
-    /// Its request.
     pub request: RequestId,
     /// The epoch that it starts from.
     pub from: Epoch,

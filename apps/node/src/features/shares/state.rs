@@ -21,7 +21,6 @@ struct ShareTest {
 
 /// The states of its shares that a peer has reported.
 pub struct PeerShares {
-    /// The version of the peer's list.
     pub list_version: u64,
     /// The state of each share; none if the peer does not know it.
     pub shares: HashMap<KeyName, Option<ShareState>>,
@@ -95,7 +94,6 @@ impl ShareHealth {
         }
     }
 
-    /// Whether a share is due to be tested.
     pub fn is_due(&self, key: &KeyName) -> bool {
         let own = self.own.read();
         own.get(key).is_none_or(|test| test.next <= Instant::now())

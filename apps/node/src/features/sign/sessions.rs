@@ -21,7 +21,6 @@ const EARLY_AGE_MAX: Duration = Duration::from_secs(5);
 const EARLY_MESSAGES_MAX: usize = 256;
 const EARLY_BYTES_MAX: usize = 256;
 
-/// All sessions of this node.
 #[derive(Default)]
 pub struct Sessions(Mutex<State>);
 
@@ -62,7 +61,6 @@ struct EarlyMessage {
 /// An open session; closed on drop.
 pub struct SessionHandle {
     sessions: Arc<Sessions>,
-    /// The session's ID.
     pub session_id: SessionKey,
     /// Messages that arrive for the session.
     pub inbox: mpsc::Receiver<Inbound>,

@@ -26,7 +26,6 @@ impl Default for LongRequests {
     }
 }
 
-/// The time limit of one call.
 #[derive(Default)]
 pub(super) struct TimeLimit(Mutex<Extension>);
 

@@ -31,7 +31,6 @@ use tasks::Worker;
 
 /// The data sent alongside an intent. The intent contains only a salted commitment to it.
 pub struct AttachedCard {
-    /// The commitment's salt.
     salt: Vec<u8>,
     /// The card number; empty if the call has none.
     card: SecretBytes,

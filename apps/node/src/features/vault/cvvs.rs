@@ -105,7 +105,6 @@ impl Cvvs {
         Ok(ReservedCvv { cvvs: self.clone(), domain: domain.clone(), held: Some(held) })
     }
 
-    /// Whether a card token has a CVV.
     pub fn contains(&self, domain: &TokenDomain, token: &CardToken) -> bool {
         let table = self.0.lock();
         table.held.get(domain).and_then(|held| held.get(token)).is_some_and(|held| Instant::now() < held.until)
@@ -129,7 +128,6 @@ impl Cvvs {
         Some((cvv?, cell))
     }
 
-    /// Wipes the CVVs of a domain.
     pub fn purge(&self, domain: &TokenDomain) {
         let Table { cells, held } = &mut *self.0.lock();
         held.remove(domain).iter().flat_map(HashMap::values).for_each(|held| cells.wipe(held));

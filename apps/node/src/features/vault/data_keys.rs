@@ -26,7 +26,6 @@ const USES_MAX: u64 = 1 << 20;
 /// lock by default. If the limit is lower, [`DataKeys::with_eviction`] drops them earlier.
 const KEYS_MAX: usize = 1_000;
 
-/// All cached data keys.
 #[derive(Default)]
 pub struct DataKeys {
     cache: Mutex<HashMap<(TokenDomain, DataKeyNumber), CachedKey>>,
@@ -105,7 +104,6 @@ impl DataKeys {
         Some(entry.key.clone())
     }
 
-    /// Purges the data keys of a domain.
     pub fn purge(&self, domain: &TokenDomain) {
         self.all().retain(|(key_domain, _), _| key_domain != domain);
     }

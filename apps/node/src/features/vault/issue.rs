@@ -27,7 +27,6 @@ use tally_tokenization::plaintext::contains_pan;
 /// than six attempts.
 const ROUNDS_MAX: u32 = 16;
 
-/// A card that is to be stored.
 pub struct Card {
     /// The number and the details.
     pub record: CardRecord,
@@ -38,11 +37,8 @@ pub struct Card {
 /// The outcome for one card number.
 #[derive(Debug, Clone)]
 pub enum IssueOutcome {
-    /// The card has a card token.
     Token {
-        /// The card token.
         token: CardToken,
-        /// Whether it is new.
         created: bool,
     },
     /// The card was refused, for this reason.

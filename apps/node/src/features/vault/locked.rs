@@ -75,7 +75,6 @@ impl LockedKey {
         Ok(Self(page))
     }
 
-    /// The key.
     pub fn expose(&self) -> &[u8] {
         self.0.0.first().and_then(|page| page.0.get(..KEY_BYTES)).unwrap_or_default()
     }

@@ -87,7 +87,6 @@ pub async fn encrypt(
     Ok(all)
 }
 
-/// The outcome of decrypting a row.
 pub enum DecryptedRow {
     /// The row's card number and details.
     Card(CardRecord),

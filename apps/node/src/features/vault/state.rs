@@ -42,11 +42,8 @@ pub struct Vaults {
 
 /// A token domain as stored, without its card tokens.
 pub struct LoadedDomain {
-    /// Its name.
     pub domain: TokenDomain,
-    /// The domain's checked specification.
     pub checked_spec: Checked,
-    /// The domain's state.
     pub state: DomainState,
     /// Versions of its KEK.
     pub keks: Vec<DomainKekRow>,
@@ -119,7 +116,6 @@ impl LoadedDomain {
 }
 
 impl Vaults {
-    /// The vault in a store.
     pub fn new(store: Arc<dyn Vault>) -> Self {
         let mut secret = vec![0; 32];
         fresh_rng().fill_bytes(&mut secret);

@@ -8,7 +8,6 @@ use tally_ports::store::tokens::SealedCard;
 use tally_tokenization::Pan;
 use tally_tokenization::bind::row_aad;
 
-/// The one version of the data key.
 const KEY: DataKeyNumber = DataKeyNumber(1);
 
 fn cipher(key: [u8; 32]) -> Option<LessSafeKey> {
@@ -22,7 +21,6 @@ pub fn sealed(key: [u8; 32], domain: &TokenDomain, token: &CardToken, pan: &Pan)
     Some(SealedCard { key: KEY, iv: seal.iv, ciphertext: seal.ciphertext })
 }
 
-/// Decrypts a card number.
 pub fn decrypted(key: [u8; 32], domain: &TokenDomain, token: &CardToken, sealed: &SealedCard) -> Option<Pan> {
     let plain = rows::decrypted(&cipher(key)?, &row_aad(domain, token, sealed.key).0, sealed)?;
     Pan::parse(plain.expose()).ok()

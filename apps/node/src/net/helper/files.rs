@@ -19,7 +19,6 @@ use tally_hsm_adapter::PinSource;
 use tally_sandbox::Profile;
 use zeroize::Zeroizing;
 
-/// A file that the configuration names.
 #[derive(Clone)]
 pub struct NamedFile {
     pub path: PathBuf,

@@ -37,7 +37,6 @@ const QUEUE_MAX: usize = 1_024;
 pub trait LogPositions: Send + Sync + 'static {
     /// Signs this node's last durable entry.
     fn own(&self) -> Option<v1::Statement>;
-    /// Records a peer's position.
     fn record(&self, peer: &NodeName, leaf: Option<v1::Statement>);
 }
 

@@ -40,7 +40,6 @@ impl AdaptiveLimit {
         Self { wait_percent_max, limit: WORK_MAX, bursts: 0, timing: BurstTiming::default(), period_start: None }
     }
 
-    /// Returns the concurrency limit.
     pub fn limit(&self) -> usize {
         self.limit
     }

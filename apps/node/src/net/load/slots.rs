@@ -25,7 +25,6 @@ pub fn share_of_one_client(slots: usize) -> usize {
     (slots * 3).div_ceil(4)
 }
 
-/// All slots of a node.
 pub struct Slots(Mutex<State>);
 
 struct State {

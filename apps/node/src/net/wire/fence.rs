@@ -42,7 +42,6 @@ pub fn starts_from_proto(starts: &[v1::NodeStart]) -> Vec<Start> {
     starts.iter().take(STARTS_MAX).filter_map(start).collect()
 }
 
-/// A node's starts on the wire.
 pub fn starts_to_proto(starts: &[Start]) -> Vec<v1::NodeStart> {
     let start = |s: &Start| v1::NodeStart { incarnation: s.incarnation.0, key: s.boot_key_digest.0.to_vec() };
     starts.iter().map(start).collect()

@@ -17,7 +17,6 @@ pub fn freeze_to_proto(signed_freeze: &SignedFreeze) -> v1::Freeze {
     }
 }
 
-/// A freeze's name on the wire.
 pub fn freeze_name_to_proto(name: &FreezeName) -> v1::FreezeName {
     v1::FreezeName { node: name.by.to_string(), id: name.id.0.to_vec() }
 }

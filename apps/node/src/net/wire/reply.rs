@@ -12,7 +12,6 @@ use tonic_types::{ErrorDetails, StatusExt as _};
 /// The retry delay after load shedding. The calls that are currently queued will have finished by then.
 pub const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// The status of a refusal.
 pub fn status(refusal: &Refusal) -> Status {
     let mut metadata: HashMap<String, String> = refusal.to_metadata().into_iter().collect();
     if refusal.reason == Reason::Bug {

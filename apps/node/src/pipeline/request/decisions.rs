@@ -301,7 +301,6 @@ pub async fn log_conflict(
     }
 }
 
-/// Returns the write that reserves a request ID for an intent.
 pub fn reserve_id(verified: &VerifiedIntent) -> Write {
     let intent = verified.intent();
     Write::ReserveId(ReserveId {

@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 use tally_domain::{ApproverName, NodeName, Refusal, RequestId, Tenant, UnixMillis};
 
-/// Identifies a request.
 pub type RequestName = (Tenant, RequestId);
 
 /// How often a pending request is re-evaluated without a new approval, because a rule may depend on the time of day.
@@ -47,7 +46,6 @@ struct PendingRequest {
 /// The approvers who were asked about a request, as far as this node has searched.
 #[derive(Debug, Clone)]
 pub struct AskedApprovers {
-    /// The approvers.
     pub names: BTreeSet<ApproverName>,
     /// The time at which the search continues.
     pub until: UnixMillis,

@@ -52,13 +52,11 @@ struct Upload {
     used: bool,
 }
 
-/// A chunk of a client's upload.
 pub struct UploadChunk<'a> {
     /// The whole content.
     pub content: ContentRef,
     /// Where the chunk begins.
     pub offset: u64,
-    /// Its bytes.
     pub bytes: &'a [u8],
 }
 

@@ -34,7 +34,6 @@ impl SigningRole {
     }
 }
 
-/// When each key last signed.
 #[derive(Default)]
 pub struct LastSigned(RwLock<HashMap<KeyName, UnixMillis>>);
 
@@ -69,12 +68,10 @@ impl LastSigned {
         Ok(signed)
     }
 
-    /// Notes that a key has signed.
     pub fn record(&self, key: &KeyName, at: UnixMillis) {
         self.0.write().insert(key.clone(), at);
     }
 
-    /// When a key last signed.
     pub fn last(&self, key: &KeyName) -> Option<UnixMillis> {
         self.0.read().get(key).copied()
     }

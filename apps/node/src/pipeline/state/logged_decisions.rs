@@ -31,7 +31,6 @@ struct LastDecisions {
 }
 
 impl Decision {
-    /// A decision about an intent.
     pub fn new(verified: &VerifiedIntent, outcome: Result<&str, &Refusal>) -> Self {
         let missing = match outcome {
             // The metadata lists the approvals still needed, so each new approval makes this a new decision.

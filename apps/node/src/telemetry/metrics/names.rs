@@ -1,7 +1,6 @@
 //! Every metric of a node: the one place that dashboards, alert rules and `docs/reference/metrics.md` take their names
 //! from.
 
-/// A metric's kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// Only grows; its name ends in `_total`.
@@ -12,12 +11,10 @@ pub enum Kind {
     Seconds,
 }
 
-/// One metric.
 #[derive(Debug)]
 pub struct Metric {
     /// The metric's name in Prometheus, without a histogram's suffixes.
     pub name: &'static str,
-    /// The metric's kind.
     pub kind: Kind,
     /// Its labels. Their values come from fixed sets, from the roster or from the bundle, never from what a caller
     /// sends.
@@ -41,7 +38,6 @@ const fn seconds(name: &'static str, labels: &'static [&'static str], help: &'st
 macro_rules! table {
     ($($id:ident = $metric:expr;)*) => {
         $(#[doc = "See its help text."] pub const $id: Metric = $metric;)*
-        /// All metrics.
         pub const TABLE: &[Metric] = &[$($metric),*];
     };
 }

@@ -36,7 +36,6 @@ use tracing::Instrument as _;
 /// Largest response to one call. The rest of a message is for the log position and the framing.
 const RESPONSE_MAX_BYTES: usize = LARGE_MESSAGE_MAX_BYTES - 4 * 1024;
 
-/// The responses of one stream.
 pub type Responses = BoxStream<'static, Result<v1::MultiplexResponse, Status>>;
 
 /// An encoded response, and whether this node's log position must accompany it.

@@ -13,7 +13,6 @@ use tower::Service;
 type Server = PeerServiceServer<PeerApi>;
 type Call = http::Request<Body>;
 
-/// `PeerService`.
 #[derive(Clone)]
 pub struct PeerServer {
     ordinary: Server,

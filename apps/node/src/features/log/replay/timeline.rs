@@ -15,7 +15,6 @@ pub struct Outcome {
     pub verdict: DecisionKind,
     /// The reason's code.
     pub reason: String,
-    /// The rule.
     pub rule: String,
 }
 

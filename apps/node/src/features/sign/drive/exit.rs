@@ -10,7 +10,6 @@ use tally_domain::{KeyName, NodeName, Refusal};
 use tally_ports::store::{BanRow, WriteBatch};
 use tally_signer::session::SessionExit;
 
-/// A session that has failed.
 pub(super) struct AbortedSession {
     pub(super) ctx: Arc<SignContext>,
     pub(super) session_handle: SessionHandle,

@@ -19,7 +19,6 @@ use tally_signer::sign_session::{Event, QuorumWait, SignSession};
 pub trait SessionMachine: Send + 'static {
     /// Name of the protocol, in metrics and traces.
     const NAME: &'static str;
-    /// The session's result.
     type Output: Send + 'static;
     /// Longest silence before the members that the session waits for count as gone.
     const SILENCE_TIMEOUT: Duration;

@@ -59,7 +59,6 @@ impl RefillWaiters {
         RefillGuard(self)
     }
 
-    /// Whether a refill for this key is running.
     pub(super) fn is_running(&self, key: &KeyName) -> bool {
         self.refill.lock().as_ref().is_some_and(|refill| refill.key == *key)
     }
