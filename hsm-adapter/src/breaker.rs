@@ -37,7 +37,6 @@ pub enum Breaker {
 }
 
 impl Breaker {
-    /// Creates a closed breaker.
     pub fn new() -> Self {
         Self::Closed { failures: 0 }
     }
@@ -80,7 +79,6 @@ impl Breaker {
         true
     }
 
-    /// Records the outcome of a probe.
     pub fn record_probe(&mut self, succeeded: bool, now: Instant, jitter: f64) {
         if let (Self::Open { backoff, .. } | Self::HalfOpen { backoff, .. }, false) = (&*self, succeeded) {
             let backoff = BACKOFF.after(*backoff);

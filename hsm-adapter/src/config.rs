@@ -65,7 +65,6 @@ pub enum Level {
 }
 
 impl Level {
-    /// Whether this is [`Level::Shares`].
     pub fn is_shares(&self) -> bool {
         matches!(self, Self::Shares { .. })
     }

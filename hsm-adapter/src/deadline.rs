@@ -5,7 +5,6 @@ use parking_lot::{Condvar, MutexGuard};
 use std::time::{Duration, Instant};
 use tally_ports::hsm::HsmError;
 
-/// One operation and its deadline.
 #[derive(Clone, Copy)]
 pub struct OpDeadline {
     /// The name of the operation, for errors.

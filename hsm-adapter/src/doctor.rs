@@ -16,7 +16,6 @@ pub struct DoctorParams {
     pub label: String,
     /// The PKCS#11 token's serial number. It may be omitted only if the label is unique.
     pub serial: Option<String>,
-    /// File with the user PIN.
     pub pin_file: PathBuf,
     /// Whether checks may create persistent objects in the HSM, which they remove afterwards.
     pub write_token_objects: bool,
@@ -31,7 +30,6 @@ pub struct DoctorParams {
     pub profile: Option<String>,
 }
 
-/// The result of an examination.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     /// The findings, at least one for each check.
@@ -55,18 +53,14 @@ pub struct Report {
 pub struct JobVerdict {
     /// One of `shares`, `signing`, `keks`, `cards`, `backups`, `import` and `standby`.
     pub job: String,
-    /// The verdict.
     pub verdict: Verdict,
     /// The observed behaviour.
     pub what: String,
 }
 
-/// One finding of a check.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
-    /// The name of the check.
     pub check: String,
-    /// The verdict.
     pub verdict: Verdict,
     /// Whether a node needs what was checked.
     pub needed: bool,
@@ -76,7 +70,6 @@ pub struct Finding {
     pub todo: Option<String>,
 }
 
-/// The verdict of a finding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Verdict {
@@ -90,7 +83,6 @@ pub enum Verdict {
     NotOffered,
     /// The HSM performs the operation incorrectly.
     Wrong,
-    /// The call fails.
     Failed,
     /// The call crashed the process.
     Crashed,

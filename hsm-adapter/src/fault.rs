@@ -33,7 +33,6 @@ pub enum FaultClass {
 pub struct Fault {
     /// Determines how the adapter reacts.
     pub class: FaultClass,
-    /// The error for the caller.
     pub error: HsmError,
 }
 

@@ -34,7 +34,6 @@ const KEY_PAIR_TIMEOUT: Duration = Duration::from_secs(15);
 /// 90 seconds.
 const LARGE_KEY_PAIR_TIMEOUT: Duration = Duration::from_secs(80);
 
-/// An HSM operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Operation {
     Sign,
@@ -91,7 +90,6 @@ impl Operation {
         Self::HealthCheck,
     ];
 
-    /// The operation's display name.
     pub fn name(self) -> &'static str {
         match self {
             Self::Sign => "signing",
@@ -190,7 +188,6 @@ pub struct Liveness {
     pub pin_refused: bool,
 }
 
-/// The health of one HSM.
 pub struct Health {
     state: Mutex<State>,
     random: RandomState,
@@ -213,7 +210,6 @@ struct Samples {
     count: u64,
 }
 
-/// A health snapshot for operators.
 pub struct HealthSnapshot {
     pub breaker: BreakerState,
     pub pin: PinState,
@@ -330,7 +326,6 @@ impl Health {
         }
     }
 
-    /// Returns a health snapshot for the operator.
     pub fn snapshot(&self) -> HealthSnapshot {
         let state = self.state.lock();
         let latencies = Operation::ALL.iter().zip(&state.samples).filter_map(|(o, s)| s.latency(o.name()));

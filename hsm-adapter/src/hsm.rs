@@ -279,7 +279,6 @@ impl Hsm for Pkcs11Hsm {
     }
 }
 
-/// The callbacks of the worker pool.
 fn callbacks(shared: &Arc<SharedState>, health: &Arc<Health>, deadline: Duration) -> PoolCallbacks<WorkerSession> {
     let shared_for_open = Arc::clone(shared);
     let shared_for_hung = Arc::clone(shared);

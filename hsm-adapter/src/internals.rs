@@ -17,7 +17,6 @@ pub use crate::templates::Templates;
 pub use crate::worker_session::oaep;
 pub use crate::worker_session::seal::IN_HSM_MAX_BYTES;
 
-/// Signing keys in the HSM.
 pub mod signing_keys {
     pub use crate::keys::signing_keys::{probe_templates, raw_point, read_public_key, sign, templates};
 }

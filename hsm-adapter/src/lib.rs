@@ -76,7 +76,6 @@ mod selftest;
 mod softhsm_lock;
 mod spy;
 mod templates;
-#[allow(missing_docs, reason = "the messages mirror the HSM port, which describes each operation")]
 mod wire;
 mod worker_session;
 

@@ -23,7 +23,6 @@ static STDERR: LazyLock<Option<Arc<Queue>>> = LazyLock::new(|| Queue::start(std:
 pub struct Dropped {
     /// Their number since the process started.
     pub lines: u64,
-    /// When the last one was dropped.
     pub last_at: Instant,
 }
 

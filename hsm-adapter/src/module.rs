@@ -29,7 +29,6 @@ static MODULES: Mutex<BTreeMap<PathBuf, &'static Module>> = Mutex::new(BTreeMap:
 /// The module that is being loaded and initialized, so that a timeout error can name it.
 static STARTING_MODULE: Mutex<Option<PathBuf>> = Mutex::new(None);
 
-/// A loaded module.
 pub struct Module {
     /// The module's functions.
     pub context: Pkcs11,
@@ -39,7 +38,6 @@ pub struct Module {
     pub gate: Gate,
     /// Locked around the calls in which SoftHSM reads or writes its token file.
     pub directory: TokenDirectory,
-    /// The process that loaded the module.
     pub creator_process: CreatorProcess,
     /// The PKCS#11 version that the module reports.
     pub pkcs11_version: String,
@@ -104,7 +102,6 @@ impl Module {
         self.login_count.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// Removes a login from the count.
     pub fn remove_login(&self) {
         self.login_count.fetch_sub(1, Ordering::SeqCst);
     }

@@ -11,7 +11,6 @@ use tally_ports::hsm::HsmError;
 pub struct CreatorProcess(u32);
 
 impl CreatorProcess {
-    /// This process.
     pub fn current() -> Self {
         Self(std::process::id())
     }

@@ -36,9 +36,7 @@ pub struct PairedHsmInfo {
     pub label: String,
     /// The PKCS#11 token's serial number.
     pub serial: String,
-    /// The HSM's manufacturer.
     pub manufacturer: String,
-    /// Its identity key.
     pub identity: VerifyingKey,
     /// Whether it has a transfer key.
     pub is_paired: bool,
@@ -58,11 +56,9 @@ pub trait Partner {
     fn generate_transfer_key(&mut self, moduli: [&[u8]; 2]) -> Result<[Vec<u8>; 2], HsmError>;
     /// Stores the transfer key that was wrapped under this HSM's most recently generated transport key.
     fn import_transfer_key(&mut self, wrapped: &[u8]) -> Result<(), HsmError>;
-    /// Removes the transfer key.
     fn destroy_transfer_key(&mut self) -> Result<(), HsmError>;
     /// Creates a proof that only an HSM with the same transfer key can verify.
     fn create_proof(&mut self) -> Result<Proof, HsmError>;
-    /// Verifies a proof from the other HSM.
     fn verify_proof(&mut self, proof: &Proof) -> Result<(), HsmError>;
 }
 

@@ -71,7 +71,6 @@ type Tick<D> = Box<dyn Fn(&Arc<WorkQueue<D>>) + Send + Sync>;
 
 /// The callbacks that a pool needs from its owner.
 pub struct PoolCallbacks<D: 'static> {
-    /// Makes a new worker.
     pub new_worker: Box<dyn Fn(WorkerId) -> D + Send + Sync>,
     /// Called when a worker has hung. Must not call the pool.
     pub on_hung: Box<dyn Fn(WorkerId) + Send + Sync>,
@@ -97,7 +96,6 @@ struct Job<D> {
 }
 
 impl<D> Pool<D> {
-    /// Starts the workers.
     pub fn start(workers: usize, deadline: Duration, callbacks: PoolCallbacks<D>) -> Result<Self, HsmError> {
         let state = State { queues: Default::default(), busy: HashMap::new(), threads: HashMap::new(), closing: false };
         let state = Mutex::new(state);
@@ -144,7 +142,6 @@ impl<D> WorkQueue<D> {
         Box::pin(async move { receiver.await.unwrap_or_else(worker_died) })
     }
 
-    /// The default timeout of an operation.
     pub fn default_timeout(&self) -> Duration {
         self.default_timeout
     }
@@ -190,7 +187,6 @@ impl<D> WorkQueue<D> {
             .then(|| HsmError::Down { detail: format!("{hung} calls into the PKCS#11 module are hung") })
     }
 
-    /// Starts a worker.
     fn start_worker(self: &Arc<Self>) -> Result<(), HsmError> {
         let id = WorkerId(NEXT_WORKER.fetch_add(1, Ordering::Relaxed));
         let work_queue = Arc::clone(self);

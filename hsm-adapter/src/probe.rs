@@ -47,7 +47,6 @@ pub fn capabilities(worker: &WorkerSession) -> Result<Capabilities, Fault> {
     Ok(Capabilities::new(profile, probed))
 }
 
-/// See [`GcmIv`].
 pub fn gcm_iv(session: &Session) -> Result<GcmIv, Fault> {
     let key =
         session_key(session, &[Attribute::Encrypt(true), Attribute::Sensitive(true), Attribute::Extractable(false)])?;

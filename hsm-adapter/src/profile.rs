@@ -36,7 +36,6 @@ pub enum GcmIv {
 pub enum EcPoint {
     /// As an octet string in DER.
     Der,
-    /// As the raw point.
     Raw,
 }
 
@@ -74,7 +73,6 @@ pub enum SelfTest {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Profile {
-    /// The profile's name.
     pub name: String,
     /// Whether the project's HSM test suite has been run against this model.
     pub run: bool,
@@ -82,11 +80,8 @@ pub struct Profile {
     manufacturer: String,
     /// The prefix of `model` to match.
     model: String,
-    /// See [`GcmIv`].
     pub gcm_iv: GcmIv,
-    /// See [`EcPoint`].
     pub ec_point: EcPoint,
-    /// See [`UnwrapValueLen`].
     pub unwrap_value_len: UnwrapValueLen,
     /// The vendor's number for RFC 3394, which is used if the HSM refuses `CKM_AES_KEY_WRAP`.
     pub kw_mechanism: Option<u64>,
@@ -137,11 +132,8 @@ impl Profile {
 /// The capabilities observed on the connected HSM.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProbedCapabilities {
-    /// See [`GcmIv`].
     pub gcm_iv: GcmIv,
-    /// See [`EcPoint`].
     pub ec_point: EcPoint,
-    /// See [`UnwrapValueLen`].
     pub unwrap_value_len: UnwrapValueLen,
     /// The number to use for RFC 3394.
     pub kw_mechanism: u64,
@@ -155,7 +147,6 @@ pub struct ProbedCapabilities {
     pub sessions_max: Option<u64>,
     /// The signature schemes for which it can generate keys.
     pub schemes: Vec<ExactHsmScheme>,
-    /// See [`SelfTest`].
     pub self_test: SelfTest,
 }
 
@@ -164,7 +155,6 @@ pub struct ProbedCapabilities {
 pub struct Capabilities {
     /// The profile of its model.
     pub profile: Profile,
-    /// The observed capabilities.
     pub probed: ProbedCapabilities,
 }
 

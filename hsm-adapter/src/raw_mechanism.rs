@@ -14,7 +14,6 @@ pub fn by_number(number: u64) -> Mechanism<'static> {
     Mechanism::VendorDefined(without_parameters(number))
 }
 
-/// The mechanism with this number.
 pub fn without_parameters(number: u64) -> VendorDefinedMechanism<'static> {
     // SAFETY: `MechanismType` is `repr(transparent)` over `CK_MECHANISM_TYPE`, an unsigned integer of this size on
     // every target that we build for (the compiler checks the size), and every number is a valid value of it.

@@ -67,7 +67,6 @@ pub struct RemoteConfig {
     pub profile: Option<Profile>,
     /// The log filter for `hsmd`, which writes to this process's standard error.
     pub log_level: String,
-    /// Whether the log is written as JSON.
     pub log_json: bool,
 }
 
@@ -220,7 +219,6 @@ impl Hsm for RemoteHsm {
     }
 }
 
-/// The error for a request that is too long for a frame.
 fn request_too_long() -> HsmError {
     config_error(format!("a request to the HSM cannot exceed {} bytes", crate::wire::FRAME_MAX_BYTES))
 }

@@ -34,7 +34,6 @@ pub fn reports_as_spy(manufacturer: &str, description: &str) -> bool {
     word(manufacturer) || word(description)
 }
 
-/// The error for such a module.
 pub fn spy_module_error(path: &Path) -> HsmError {
     config_error(format!(
         "the module `{}` logs the data that passes through it, including the PIN, so it is refused in production \

@@ -37,11 +37,8 @@ const DEADLINE: Duration = Duration::from_secs(30);
 /// A SoftHSM token, in its own directory or a shared one.
 #[derive(Debug, Clone)]
 pub struct SoftHsmToken {
-    /// The SoftHSM module.
     pub module: PathBuf,
-    /// Label.
     pub label: String,
-    /// Serial number.
     pub serial: String,
     /// File with the user PIN, mode 0600.
     pub pin_file: PathBuf,

@@ -1,5 +1,5 @@
 //! S-4.5: the PIN comes out of a file that only its owner can read, or an open descriptor.
-#![allow(clippy::unwrap_used, clippy::panic, missing_docs, reason = "tests fail loudly")]
+#![allow(clippy::unwrap_used, clippy::panic, reason = "tests fail loudly")]
 
 use std::io::Write as _;
 use std::os::fd::AsRawFd as _;

@@ -7,7 +7,6 @@ use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The hints for one HSM.
 #[derive(Default)]
 pub struct HandleHints {
     handles: Mutex<HashMap<Key, ObjectHandle>>,

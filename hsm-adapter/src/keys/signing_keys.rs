@@ -29,7 +29,6 @@ const P384_PARAMS: [u8; 7] = [0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x22];
 const SECP256K1_PARAMS: [u8; 7] = [0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x0a];
 const ED25519_PARAMS: [u8; 5] = [0x06, 0x03, 0x2b, 0x65, 0x70];
 
-/// 65537.
 pub const RSA_EXPONENT: [u8; 3] = [1, 0, 1];
 
 /// DER headers of octet strings of 97, 65 and 32 bytes. Some HSMs put one before a point, as PKCS#11 specifies for
@@ -153,7 +152,6 @@ fn curve_params(curve: Curve) -> &'static [u8] {
     }
 }
 
-/// Reads a public key from the HSM.
 pub fn read_public_key(session: &Session, id: ObjectId, scheme: ExactHsmScheme) -> Result<HsmPublicKey, Fault> {
     let name = || Key::Signing(id, scheme).name();
     let found = find_public_keys(session, id)?;

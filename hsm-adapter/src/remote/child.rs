@@ -58,7 +58,6 @@ impl Process {
         Ok((Self(child), parent_socket))
     }
 
-    /// The process id.
     pub fn id(&self) -> u32 {
         self.0.id()
     }

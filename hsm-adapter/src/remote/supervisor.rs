@@ -97,7 +97,6 @@ impl Supervisor {
         self.process_state.link()
     }
 
-    /// The state of the process.
     pub fn process_state(&self) -> Arc<ProcessState> {
         Arc::clone(&self.process_state)
     }

@@ -21,11 +21,9 @@ use std::path::PathBuf;
 pub struct Hello {
     /// The version of the calling program. Both sides are built together.
     pub version: String,
-    /// The task of the process.
     pub task: ProcessTask,
     /// A filter for the log.
     pub log_level: String,
-    /// Whether the log is written as JSON.
     pub log_json: bool,
 }
 
@@ -55,7 +53,6 @@ pub struct HsmSettings {
     pub workers: u32,
     /// How long one operation may take, in milliseconds.
     pub deadline_ms: u64,
-    /// The HSM's role in its node.
     pub role: Role,
     /// Whether the node has a recovery key.
     pub recoverable: bool,

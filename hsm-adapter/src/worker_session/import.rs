@@ -31,7 +31,6 @@ impl WorkerSession {
         self.create_key(Key::OneTime(id), Attempt::Retry)
     }
 
-    /// Lists the one-time keys.
     pub fn one_time_keys(&self) -> Result<Vec<OneTimePublicKey>, Fault> {
         let _changing = self.lock_exclusive()?;
         let session = self.session()?;

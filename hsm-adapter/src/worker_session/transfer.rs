@@ -21,7 +21,6 @@ const PROOF_PLAINTEXT: &[u8] = b"tally/v1/transfer-proof";
 /// A temporary RSA key, under which one HSM receives the transfer key.
 pub struct TransportKey {
     private: ObjectHandle,
-    /// The modulus of the public key.
     pub modulus: Vec<u8>,
 }
 
@@ -31,7 +30,6 @@ pub struct TransportKey {
 pub struct Proof {
     /// The fresh key, wrapped.
     pub wrapped: Vec<u8>,
-    /// The IV.
     pub iv: [u8; IV_BYTES],
     /// The ciphertext.
     pub sealed: Vec<u8>,

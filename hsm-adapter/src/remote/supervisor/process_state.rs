@@ -26,8 +26,10 @@ struct State {
 
 /// Whether a process serves.
 enum Availability {
-    /// A process serves.
-    Serving { link: Arc<Link>, process: u32 },
+    Serving {
+        link: Arc<Link>,
+        process: u32,
+    },
     /// No process serves.
     Down {
         /// The reason for the outage.
@@ -57,7 +59,6 @@ impl ProcessState {
         }
     }
 
-    /// Notes that a process serves.
     pub fn set_serving(&self, link: &Arc<Link>, process: u32) {
         self.state.lock().availability = Availability::Serving { link: Arc::clone(link), process };
     }
@@ -93,7 +94,6 @@ impl ProcessState {
         self.changed.notify_all();
     }
 
-    /// Whether shutdown was requested.
     pub fn is_shutdown_requested(&self) -> bool {
         self.state.lock().shutdown_requested
     }

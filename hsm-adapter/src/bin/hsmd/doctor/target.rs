@@ -128,7 +128,6 @@ impl<'a> HsmUnderTest<'a> {
         self.generate_key(&template)
     }
 
-    /// Generates a key from this template.
     pub fn generate_key(&self, template: &[Attribute]) -> Result<ObjectHandle, Fault> {
         self.track(self.call("C_GenerateKey", |s| s.generate_key(&Mechanism::AesKeyGen, template)))
     }

@@ -79,7 +79,6 @@ pub fn vector(target: &HsmUnderTest<'_>) -> Result<Vec<Finding>, Fault> {
     Ok(vec![self_test_finding("RFC 3394, section 4.6", method)])
 }
 
-/// The finding for a self-test that passed.
 pub fn self_test_finding(vector: &str, method: SelfTest) -> Finding {
     match method {
         SelfTest::Vectors => new_finding(Verdict::Ok, vector),
