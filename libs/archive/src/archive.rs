@@ -16,7 +16,6 @@ pub const MARKER_MAX_BYTES: u64 = 1024;
 /// name. Storage that has damaged the same object four times must be replaced.
 const COPIES_MAX: u8 = 4;
 
-/// The archive of one log.
 pub struct Archive {
     pub(crate) storage: Arc<dyn Storage>,
     pub(crate) directory: String,

@@ -2,7 +2,6 @@
 
 /// Why the archive was not read or written.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs, reason = "each message says what its fields are")]
 pub enum ArchiveError {
     /// The storage gave no usable answer. Nothing is known about its contents.
     #[error("the archive is unavailable: {detail}")]
@@ -19,7 +18,6 @@ pub enum ArchiveError {
 }
 
 impl ArchiveError {
-    /// An error for invalid input.
     pub fn invalid(detail: impl ToString) -> Self {
         Self::Invalid { detail: detail.to_string() }
     }

@@ -26,7 +26,6 @@ impl ArchiveKey {
         (secret.len() == KEY_BYTES).then_some(Self(secret))
     }
 
-    /// The key's bytes.
     pub fn secret(&self) -> &SecretBytes {
         &self.0
     }

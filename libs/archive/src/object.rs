@@ -14,7 +14,6 @@ pub(crate) const FRAME_BYTES: usize = 16 * 1024;
 /// A full frame with its nonce and its tag.
 const STORED_FRAME_BYTES: usize = NONCE_LEN + FRAME_BYTES + 16;
 
-/// The key of one object.
 pub(crate) struct ObjectKey(LessSafeKey);
 
 impl ObjectKey {

@@ -17,7 +17,6 @@ pub struct Block {
 }
 
 impl Block {
-    /// The leaf hashes of the block's entries.
     pub fn leaf_hashes(&self) -> Vec<Digest> {
         leaf_hashes(&self.records)
     }

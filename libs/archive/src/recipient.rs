@@ -49,7 +49,6 @@ impl Archive {
     }
 }
 
-/// Decrypts the archive key in a key file.
 pub fn decrypt(file: &[u8], decryptor: &dyn Decryptor) -> Result<ArchiveKey, RecoveryError> {
     let encrypted = field(file, "archive-key").and_then(|text| BASE64_STANDARD.decode(text).ok());
     let plaintext = decryptor.decrypt(&encrypted.ok_or(RecoveryError::DecryptionFailed)?)?;

@@ -24,7 +24,6 @@ pub(crate) const PART_MAX_BYTES: usize = PART_BYTES + ENTRY_MAX_BYTES;
 /// The largest seal. It is read whole, and has room for several thousand time stamps.
 pub(crate) const SEAL_MAX_BYTES: usize = 32 << 20;
 
-/// The size of a [`Record`].
 pub(crate) const RECORD_BYTES: usize = 64;
 
 /// Entries whose objects share a directory, which keeps directories small enough to list.
@@ -107,7 +106,6 @@ pub struct Attachment {
     /// The log size to which the file refers.
     #[prost(uint64, tag = "2")]
     pub log_size: u64,
-    /// The file's contents.
     #[prost(bytes = "vec", tag = "3")]
     pub content: Vec<u8>,
 }

@@ -71,7 +71,6 @@ pub enum EventBody {
         boot_cert: Envelope,
         /// The policy bundle that is active.
         bundle: Digest,
-        /// Version of the program.
         version: String,
         /// Absent if the bundle's edition is below 3.
         machine: Option<BootMachine>,
@@ -88,16 +87,13 @@ pub enum EventBody {
     /// A chunk of detached content, which was sent alongside an intent. The chunks are logged once, consecutively,
     /// before the first intent that refers to the content.
     Content {
-        /// The content's ID.
         id: ContentId,
         /// The chunk: [`CONTENT_CHUNK_BYTES`] bytes, or fewer for the last one.
         chunk: Vec<u8>,
     },
     /// This node made a policy decision on an intent.
     Decided {
-        /// Tenant of the request.
         tenant: Tenant,
-        /// The request.
         request_id: RequestId,
         /// Digest of the intent that was decided about.
         intent_digest: Digest,
@@ -110,18 +106,14 @@ pub enum EventBody {
         /// The limit buckets that the request is charged to. Empty if no limit applies.
         limits: Vec<BucketSnapshot>,
     },
-    /// This node voted.
     Voted {
         /// The vote, as it goes to the leader.
         vote: SignedMessage,
     },
     /// This node released its partial signature.
     Released {
-        /// Tenant of the request.
         tenant: Tenant,
-        /// The request.
         request_id: RequestId,
-        /// The attempt number.
         attempt: Attempt,
         /// The quorum certificate that required the release: the votes of the whole signer set S.
         certificate: QuorumCertificate,
@@ -141,13 +133,9 @@ pub enum EventBody {
     },
     /// The signatures of a request were made and have verified.
     Completed {
-        /// Tenant of the request.
         tenant: Tenant,
-        /// The request.
         request_id: RequestId,
-        /// Digest of the intent.
         intent_digest: Digest,
-        /// The key.
         key: KeyName,
         /// At least one, in the order of the request.
         signatures: Vec<LoggedSignature>,
@@ -173,7 +161,6 @@ pub enum EventBody {
         /// Their signatures.
         certificate: HsmKeyCertificate,
     },
-    /// A KEK has a new version.
     KekCreated(KekCreated),
     /// A KEK version changed state.
     KekChanged(KekChanged),
@@ -181,7 +168,6 @@ pub enum EventBody {
     HsmKeyRestored(HsmKeyRestored),
     /// A KEK wrapped or unwrapped data.
     Wrapped(KekUsed),
-    /// A token domain changed.
     DomainChanged(DomainChanged),
     /// An operation on cards or card tokens was performed.
     TokensUsed(TokensUsed),
@@ -231,21 +217,17 @@ pub enum EventBody {
     /// This node has erased all of its secret material for a destroyed key.
     /// At the HSM level `shares`, it has only deleted that from its store.
     KeyErased {
-        /// The key.
         key: KeyName,
     },
     /// This node has written its share to its backup directory and has read it back.
     BackedUp {
-        /// The key.
         key: KeyName,
-        /// The share's epoch.
         epoch: Epoch,
         /// SHA-256 of the file. The report of a recovery drill shows the same digest.
         file_digest: Digest,
         /// The recovery key whose custodians can decrypt the file.
         recovery_key: Digest,
     },
-    /// A request is pending approval.
     ApprovalPending(ApprovalPending),
     /// An approval or rejection of a request, verified by this node.
     ApproverDecided {
@@ -262,7 +244,6 @@ pub enum EventBody {
         /// The client's signed [`tally_domain::outcome::Outcome`].
         outcome: Envelope,
     },
-    /// A policy bundle event.
     Bundle(BundleEvent),
     /// The operator of another node accepts this node as it is, after it was restored from an older copy.
     RestoreAccepted {
@@ -273,11 +254,9 @@ pub enum EventBody {
     LossAccepted(LossAccepted),
     /// A peer failed a check that a correct peer cannot fail, and is banned for this key.
     Banned {
-        /// The key.
         key: KeyName,
         /// Generation of its shares.
         epoch: Epoch,
-        /// The banned peer.
         peer: NodeName,
         /// The check that failed, in words.
         failed_check: String,
@@ -289,9 +268,7 @@ pub enum EventBody {
     },
     /// The operator of this node has lifted its ban of a peer for this key.
     BanLifted {
-        /// The key.
         key: KeyName,
-        /// The peer that was banned.
         peer: NodeName,
     },
     /// This node has read a segment of this log back from its archive, and is about to drop it.
@@ -328,7 +305,6 @@ pub struct LoggedSignature {
     pub to_sign: Vec<u8>,
 }
 
-/// The sender of an intent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum IntentSender {
     /// The client sent the intent directly, so this node is the request's leader.

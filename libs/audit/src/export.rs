@@ -12,7 +12,6 @@ pub const CHECKPOINT_FILE: &str = "checkpoint.txt";
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BadEntries {
-    /// The file ends inside an entry.
     #[error("the file is truncated: it ends inside the entry that starts at byte {offset}")]
     Truncated {
         /// Where the entry starts.
@@ -26,7 +25,6 @@ pub enum BadEntries {
     Oversized {
         /// Where the entry starts.
         offset: usize,
-        /// The stated length.
         length: u32,
     },
 }
@@ -35,7 +33,6 @@ pub enum BadEntries {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("an audit log entry of {length} bytes exceeds the limit of {} bytes", ENTRY_MAX_BYTES)]
 pub struct EntryTooLarge {
-    /// Its size.
     pub length: usize,
 }
 

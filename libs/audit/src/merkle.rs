@@ -37,7 +37,6 @@ pub struct Frontier {
     roots: Vec<Digest>,
 }
 
-/// Stored bytes are not a frontier.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the stored bytes are not a valid Merkle tree frontier")]
 pub struct BadFrontier;
@@ -53,7 +52,6 @@ impl Frontier {
         self.size
     }
 
-    /// Appends the hash of one leaf.
     pub fn append(&mut self, leaf_hash: Digest) {
         self.append_with(leaf_hash, |_, _, _| {});
     }
@@ -132,7 +130,6 @@ impl Frontier {
 pub struct Subtree {
     /// Which leaves; a power of two of them.
     pub leaves: Range<u64>,
-    /// Their root.
     pub root: Digest,
 }
 
@@ -153,7 +150,6 @@ pub struct OutOfRange {
     pub size: u64,
 }
 
-/// A Merkle proof failed verification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the Merkle proof does not verify")]
 pub struct BadProof;

@@ -12,7 +12,6 @@ use tally_domain::dsse::VerifyingKey;
 /// Largest note. The text of a checkpoint is three lines whose longest is the origin, two names of 64 bytes.
 pub const NOTE_MAX_BYTES: usize = 1024;
 
-/// Signature type of Ed25519.
 const TYPE_ED25519: &[u8] = &[0x01];
 
 /// Signature type of ECDSA P-256 with SHA-256, encoded as r and s. 0xff marks a type without an assigned number, and is
@@ -32,7 +31,6 @@ pub enum BadNote {
     /// Signed under another name or with another key.
     #[error("the checkpoint note is signed with another key instead of the expected one")]
     OtherKey,
-    /// The signature does not verify.
     #[error("the checkpoint note's signature does not verify")]
     Signature,
     /// The text is not the canonical form of origin, size and root.
@@ -41,7 +39,6 @@ pub enum BadNote {
          in base64, one per line"
     )]
     Checkpoint,
-    /// The checkpoint of another log.
     #[error("the checkpoint belongs to another log, not the expected one")]
     OtherLog,
 }

@@ -18,9 +18,7 @@ const LABEL_MAX_BYTES: usize = 63;
 pub struct PublicOrigin {
     /// The domain name that the operator has configured. Nothing verifies that the operator owns it.
     pub domain: Option<OriginDomain>,
-    /// The cluster.
     pub cluster: ClusterId,
-    /// The node.
     pub node: NodeName,
     /// Distinguishes the machines that have had this node's name.
     pub fingerprint: IdentityFingerprint,
@@ -80,7 +78,6 @@ impl OriginDomain {
 pub struct IdentityFingerprint(u128);
 
 impl IdentityFingerprint {
-    /// The fingerprint of an identity key.
     pub fn of(identity: &VerifyingKey) -> Self {
         Self(u128::from_be_bytes(prefix(Digest::of(identity.to_string().as_bytes()))))
     }

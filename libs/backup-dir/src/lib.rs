@@ -21,7 +21,6 @@ use tally_domain::Digest;
 
 /// Why a file was not read or written.
 #[derive(Debug, thiserror::Error)]
-#[allow(missing_docs, reason = "each message says what its variant and its fields are")]
 pub enum BackupDirError {
     #[error("cannot {operation} {}: {error}", path.display())]
     Io { operation: &'static str, path: PathBuf, error: io::Error },
@@ -52,7 +51,6 @@ impl BackupDir {
         Self { dir: dir.to_owned() }
     }
 
-    /// The path of the directory.
     pub fn dir(&self) -> &Path {
         &self.dir
     }

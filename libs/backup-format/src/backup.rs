@@ -43,7 +43,6 @@ pub struct Draft {
 pub struct Backup {
     /// Identifies the item that is backed up.
     pub label: Label,
-    /// The creation time.
     pub created_at: UnixMillis,
     /// The ID of the recovery key that decrypts it.
     pub recovery_key: Digest,
@@ -102,7 +101,6 @@ impl Backup {
         header.max(secret)
     }
 
-    /// The name of its file.
     pub fn file_name(&self) -> String {
         self.label.file_name(self.recovery_key)
     }
@@ -112,7 +110,6 @@ impl Backup {
         Digest::of(self.to_text().as_bytes())
     }
 
-    /// The file's text.
     pub fn to_text(&self) -> String {
         let body = self.body();
         format!("{body}checksum: {}\n", Digest::of(body.as_bytes()))

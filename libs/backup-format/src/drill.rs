@@ -13,7 +13,6 @@ pub const RECEIPT_FILE: &str = "drill.json";
 /// The maximum size of a receipt: one line for each file of a full backup directory.
 pub const RECEIPT_MAX_BYTES: usize = 80 * crate::FILES_MAX;
 
-/// The outcome of a drill.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Outcome {
@@ -41,7 +40,6 @@ impl Outcome {
 /// backups.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receipt {
-    /// The drill's outcome.
     pub outcome: Outcome,
     /// When it began.
     pub started_ms: u64,

@@ -9,7 +9,6 @@ use tally_domain::{Digest, KeyName, NodeName};
 
 /// Why a recovery key, a recovery share or a backup is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs, reason = "each message says what its variant and its fields are")]
 pub enum RecoveryError {
     #[error(transparent)]
     NotText(#[from] NotText),

@@ -13,7 +13,6 @@ pub struct Grant {
 }
 
 impl Grant {
-    /// Creates an empty grant.
     pub fn new(recovery_key: Digest) -> Self {
         Self { recovery_key, keys: BTreeMap::new() }
     }

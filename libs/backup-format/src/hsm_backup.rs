@@ -50,14 +50,12 @@ pub struct Machine {
 pub struct Manifest {
     /// The sequence number among the machine's manifests.
     pub generation: u64,
-    /// When it was signed.
     pub created_at: UnixMillis,
     /// The digest of each key's file.
     pub keys: BTreeMap<KeyName, Digest>,
 }
 
 impl Machine {
-    /// The machine with this identity key.
     pub fn new(cluster: ClusterId, node: NodeName, identity: VerifyingKey) -> Self {
         Self { cluster, node, id: Digest::of(identity.to_string().as_bytes()), identity }
     }
@@ -71,7 +69,6 @@ impl Machine {
         all
     }
 
-    /// Its identity key.
     pub fn identity(&self) -> &VerifyingKey {
         &self.identity
     }
@@ -173,7 +170,6 @@ pub fn is_hsm_backup(kind: BackupKind) -> bool {
     )
 }
 
-/// The kind of a key's file.
 pub fn backup_kind(record: &HsmKeyRecord) -> BackupKind {
     match record.material {
         Material::Kek { .. } => BackupKind::Kek,
@@ -216,7 +212,6 @@ pub fn is_complete(key: &Backup, files: &BTreeSet<Digest>) -> bool {
 
 /// A key's decrypted file.
 pub struct KeyFile {
-    /// The key's record.
     pub record: HsmKeyRecord,
     /// The key's data from the store.
     pub image: KeyImage,

@@ -22,7 +22,6 @@ pub const KEY_FILE_MAX_BYTES: usize = 64 * 1024;
 const PUBLIC_PEM_LABEL: &str = "PUBLIC KEY";
 const LOCKED_PEM_LABEL: &str = "TALLY LOCKED KEY";
 
-/// The size of a new key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeyBits {
     /// The size that production nodes require.
@@ -33,7 +32,6 @@ pub enum KeyBits {
 
 /// Decrypts data that was encrypted to one recovery key.
 pub trait Decryptor {
-    /// The id of that key.
     fn id(&self) -> Digest;
 
     /// Decrypts one RSA ciphertext.
@@ -184,7 +182,6 @@ impl PrivateKey {
         Ok(SecretBytes::new(self.key.as_der()?.as_ref().to_vec()))
     }
 
-    /// The public half.
     pub fn public(&self) -> &RecoveryKey {
         &self.public
     }

@@ -9,7 +9,6 @@ pub const FILE_SUFFIX: &str = ".backup";
 /// The maximum number of files in a backup directory: ten for each of 100,000 keys, which is more than any cluster has.
 pub const FILES_MAX: usize = 1_000_000;
 
-/// The kinds of backups.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum BackupKind {
     /// A share of a threshold key, with the key's record.
@@ -21,13 +20,10 @@ pub enum BackupKind {
     Retirement,
     /// The keys that one new machine needs to decrypt the files of a backup directory.
     Grant,
-    /// A KEK.
     Kek,
-    /// A token domain.
     Domain,
     /// Rows of a token domain.
     Cards,
-    /// A signing key in the node's HSM.
     HsmSigningKey,
     /// A manifest: a machine's signed list of its files of the previous four kinds. It has no secret.
     Manifest,
@@ -69,13 +65,9 @@ impl BackupKind {
 /// Identifies the item that a backup contains.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Label {
-    /// Its kind.
     pub kind: BackupKind,
-    /// The node's cluster.
     pub cluster: ClusterId,
-    /// The node that wrote it.
     pub node: NodeName,
-    /// The key's name.
     pub name: String,
     /// A share's epoch, or another key's version.
     pub version: u64,

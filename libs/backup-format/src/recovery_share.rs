@@ -19,7 +19,6 @@ const DATA_CHARS: usize = 66;
 /// The number of characters in each printed group.
 const GROUP_CHARS: usize = 6;
 
-/// One custodian's recovery share.
 pub struct RecoveryShare {
     pub(crate) short_key_id: u32,
     pub(crate) number: u8,

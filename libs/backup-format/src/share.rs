@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use tally_domain::key::KeyRecord;
 use tally_domain::{Digest, NodeName, SecretBytes};
 
-/// The label of a node's backup about one record.
 pub fn label(kind: BackupKind, record: &KeyRecord, node: &NodeName) -> Label {
     Label {
         kind,

@@ -18,7 +18,6 @@ pub enum BadAddress {
     /// No `0x`.
     #[error("it must be 0x followed by 40 hex digits")]
     Prefix,
-    /// A character is not a hex digit.
     #[error("character {position} of the address is {character:?} (U+{:04X}), which is not a hex digit", u32::from(*character))]
     Digit {
         /// The first invalid character.

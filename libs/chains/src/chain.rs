@@ -39,7 +39,6 @@ pub(crate) trait Chain {
     fn expires(&self, transaction: &[u8]) -> bool;
 }
 
-/// Returns the implementation for a family.
 pub(crate) fn chain_for(family: ChainFamily) -> &'static dyn Chain {
     match family {
         ChainFamily::Bitcoin => &bitcoin::Bitcoin,

@@ -28,7 +28,6 @@ pub enum ChainError {
         /// First byte of the content, where EIP-2718 has the type.
         first_byte: u8,
     },
-    /// A transaction with blobs.
     #[error("{kind}", kind = UnsupportedType::Blob)]
     Blob,
     /// A transaction that delegates accounts.
@@ -61,12 +60,7 @@ pub enum ChainError {
         "the gas limit is {gas_limit}, but chain id {chain_id} accepts at most {GAS_LIMIT_MAX} (EIP-7825); use the \
          chain's gas estimate, and split a batch that needs more"
     )]
-    GasLimit {
-        /// The transaction's gas limit.
-        gas_limit: u64,
-        /// The transaction's chain.
-        chain_id: u64,
-    },
+    GasLimit { gas_limit: u64, chain_id: u64 },
     /// A legacy transaction without a chain id.
     #[error(
         "a legacy transaction without EIP-155 can be replayed on every chain and is not signed; add the chain id, or \
@@ -92,17 +86,10 @@ pub enum ChainError {
     },
     /// The key's scheme does not sign this kind of content.
     #[error("a key of scheme `{scheme}` cannot sign for an EVM chain; use one of scheme `ecdsa-secp256k1`")]
-    KeyScheme {
-        /// The key's scheme.
-        scheme: Scheme,
-    },
+    KeyScheme { scheme: Scheme },
     /// The HSM key's scheme does not sign this kind of content.
     #[error("an HSM key of scheme `{scheme}` cannot sign for an EVM chain; use one of scheme `ecdsa-secp256k1`")]
-    HsmKeyScheme {
-        /// The key's scheme.
-        scheme: ExactHsmScheme,
-    },
-    /// A large file for an Ed25519 key.
+    HsmKeyScheme { scheme: ExactHsmScheme },
     #[error("an Ed25519 key signs files of up to 64 KiB; use an ECDSA or RSA key, which signs their hash")]
     TooLargeForEd25519,
     /// The request names a derivation path, but HSM keys have no child keys.
@@ -142,7 +129,6 @@ pub enum ChainError {
     Entry {
         /// The entry's position, counted from 1.
         number: usize,
-        /// The entry's error.
         why: Box<ChainError>,
     },
     /// The request exceeds the maximum number of signatures.
@@ -166,12 +152,7 @@ pub enum ChainError {
         "the transaction pays nothing to {address}, the address of the receiving path {path}; correct the path \
          (--to-path) or the transaction"
     )]
-    UnpaidReceiver {
-        /// The receiving path.
-        path: DerivationPath,
-        /// Its address.
-        address: String,
-    },
+    UnpaidReceiver { path: DerivationPath, address: String },
     /// The intent names a chain, but messages are not tied to one.
     #[error("the intent names a chain, but its content is a message; leave the chain empty")]
     MessageForChain,
@@ -190,7 +171,6 @@ pub enum ChainError {
     /// The typed data is invalid, or wallets would interpret it differently.
     #[error("typed data: {0}")]
     TypedData(#[from] BadTypedData),
-    /// A PSBT was rejected.
     #[error("PSBT: {0}")]
     Psbt(#[from] BadPsbt),
     /// A Solana transaction or message was rejected.
@@ -228,7 +208,6 @@ pub enum ChainError {
         /// The key's algorithm.
         key: &'static str,
     },
-    /// A JWT for a threshold key.
     #[error("only an HSM key with the purpose `jwt` signs JWTs")]
     JwtNeedsHsm,
     /// The intent names no network of the content's family.
@@ -259,7 +238,6 @@ pub enum ChainError {
     Address {
         /// The input, truncated.
         given: String,
-        /// The reason that it is invalid.
         why: BadAddress,
     },
     /// The bytes are not a valid secp256k1 public key.

@@ -50,7 +50,6 @@ impl Jobs {
         std::iter::once(&self.first).chain(&self.rest)
     }
 
-    /// The number of jobs.
     pub fn count(&self) -> usize {
         1 + self.rest.len()
     }
@@ -82,7 +81,6 @@ pub enum ToSign {
     LongDigest(Vec<u8>),
     /// A Taproot key signs this digest with the key of an output that commits to scripts.
     Output {
-        /// The digest that is signed.
         digest: Digest,
         /// The Merkle root of the scripts.
         merkle_root: Digest,

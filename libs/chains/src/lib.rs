@@ -67,7 +67,6 @@ use tally_domain::{Edition, PayloadKind, Scheme};
 pub struct Decoded {
     /// The payload's meaning, for the policy and for approvers.
     pub facts: Facts,
-    /// The signatures to make.
     pub jobs: Jobs,
     /// The nonce of an EVM transaction. The chain executes at most one transaction per account and nonce.
     pub account_nonce: Option<u64>,

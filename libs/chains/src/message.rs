@@ -33,7 +33,6 @@ pub(crate) fn login_account(content: &[u8]) -> Option<&str> {
     lines.next()
 }
 
-/// The facts of a message.
 pub(crate) fn facts(edition: Edition, content: &[u8]) -> MessageFacts {
     MessageFacts { bytes: content.len() as u64, text: not_readable(edition, content).is_none(), on_behalf: None }
 }

@@ -27,7 +27,6 @@ const NO_BLOCK: &str = "none";
 /// A chain on which reserves can be proven.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Chain {
-    /// The EVM chain with this chain ID.
     Evm(u64),
     /// A network of Bitcoin or Solana.
     Wallet(ExactNetwork),
@@ -125,12 +124,10 @@ impl Challenge {
         Ok(Self { chain, text: text.into(), block })
     }
 
-    /// The chain.
     pub fn chain(&self) -> Chain {
         self.chain
     }
 
-    /// The auditor's text.
     pub fn text(&self) -> &str {
         &self.text
     }

@@ -11,7 +11,6 @@ use tally_domain::facts::Facts;
 use tally_domain::key::KeyRecord;
 use tally_domain::{Digest, Edition, EditionRule, PublicKey, Scheme};
 
-/// The statement of a run.
 pub fn statement(run: &Digest) -> Vec<u8> {
     let text = format!("Tigertally key ceremony trial, version 1\nRun: {run}\nThis signature authorises nothing.\n");
     [&[0xff], text.as_bytes()].concat()

@@ -19,7 +19,6 @@ pub const INDEX_MAX: u32 = 100_000;
 /// A key's public root, and the account below it that a request is about.
 #[derive(Debug, Clone)]
 pub struct Wallet {
-    /// The key's scheme.
     pub scheme: Scheme,
     /// secp256k1: 33 bytes compressed, for Taproot too. Ed25519: 32 bytes.
     pub public_key: Vec<u8>,
@@ -135,14 +134,11 @@ impl Wallet {
     }
 }
 
-/// One address of a wallet's account.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WalletAddress {
-    /// The network.
     pub network: ExactNetwork,
     /// The address type, such as `p2wpkh`. Empty if the chain has only one.
     pub kind: &'static str,
-    /// The address.
     pub address: String,
 }
 
@@ -151,7 +147,6 @@ pub struct WalletAddress {
 pub struct ProducedSignature<'a> {
     /// The key that it verifies under. For an HSM key, this is its SubjectPublicKeyInfo.
     pub public_key: &'a [u8],
-    /// The signed bytes.
     pub signed_bytes: &'a [u8],
     /// 64 bytes.
     pub signature: &'a [u8],

@@ -33,7 +33,6 @@ use crate::base::path::DerivationPath;
 pub enum Facts {
     /// A transaction that was decoded down to its movements of value.
     Transaction(TransactionFacts),
-    /// A message.
     Message(MessageFacts),
     /// A digest of unknown content. Only a rule for raw digests permits it.
     Raw(RawFacts),
@@ -88,9 +87,7 @@ pub struct TransactionFacts {
     pub chain: String,
     /// `transfer` for native and token transfers, [`CANCEL_NONCE`], else the name of the function that is called.
     pub method: String,
-    /// Every movement of value.
     pub movements: Vec<Movement>,
-    /// All allowances that the transaction grants.
     pub allowances: Vec<Allowance>,
     /// The most that the transaction can cost in fees, in the chain's native smallest unit.
     pub fee_max: Amount,
@@ -107,7 +104,6 @@ pub const CANCEL_NONCE: &str = "cancel-nonce";
 /// One movement of one asset to one destination.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Movement {
-    /// The asset that moves.
     pub asset: AssetRef,
     /// The amount, in the asset's smallest unit.
     pub amount: Amount,
@@ -138,7 +134,6 @@ pub enum AssetRef {
     Contract(String),
     /// One NFT (ERC-721) or one token type (ERC-1155) of a contract.
     Item {
-        /// The contract.
         contract: String,
         /// The token ID within the contract.
         id: Amount,
@@ -157,10 +152,8 @@ impl AssetRef {
     }
 }
 
-/// A message to be signed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MessageFacts {
-    /// Length in bytes.
     pub bytes: u64,
     /// Whether the message is readable text: UTF-8 without control characters except tabs and line ends. This excludes
     /// 32-byte messages, which may be digests, and transactions that chains sign as text.
@@ -186,7 +179,6 @@ pub struct ReservesFacts {
     pub chain: String,
     /// The address, as the chain's wallets write it.
     pub address: String,
-    /// The auditor's challenge.
     pub challenge: String,
     /// The hash of a block, which shows that the statement is newer than that block. Empty if there is none.
     pub block: String,
@@ -195,7 +187,6 @@ pub struct ReservesFacts {
 /// A digest that the client gave without its content.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RawFacts {
-    /// Length in bytes.
     pub bytes: u64,
 }
 

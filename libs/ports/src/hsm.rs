@@ -103,7 +103,6 @@ pub trait Hsm: VaultHsm + BackupHsm + ImportHsm + Send + Sync {
     fn status(&self) -> Pending<HsmStatus>;
 }
 
-/// The status of an HSM.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HsmStatus {
     /// Path of the PKCS#11 module.
@@ -134,9 +133,7 @@ pub struct HsmStatus {
     pub hung_workers: u32,
     /// Operations that wait for a worker.
     pub queued: u32,
-    /// The circuit breaker's state.
     pub breaker: BreakerState,
-    /// State of the user PIN.
     pub pin: PinState,
     /// The error from this probe's test signature with the identity key, or `None` if it succeeded.
     pub fault: Option<HsmError>,
@@ -146,7 +143,6 @@ pub struct HsmStatus {
     pub latencies: Vec<Latency>,
     /// Sentences for the operator, which change no state or exit code.
     pub warnings: Vec<String>,
-    /// The status of the standby HSM, if the node has one.
     pub standby: Option<Box<HsmStatus>>,
 }
 
@@ -219,7 +215,6 @@ impl std::fmt::Display for PinState {
 /// The latency of an HSM operation, over the most recent calls.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Latency {
-    /// Name of the operation.
     pub operation: &'static str,
     /// How often it has succeeded since the start.
     pub count: u64,
@@ -237,16 +232,9 @@ pub enum HsmError {
     Integrity,
     /// The key does not exist in the HSM.
     #[error("the HSM has no {detail}; this may be the wrong HSM, or the key was destroyed")]
-    KeyNotFound {
-        /// Description of the key.
-        detail: String,
-    },
-    /// The key already exists in the HSM.
+    KeyNotFound { detail: String },
     #[error("the HSM already has a {detail}")]
-    KeyExists {
-        /// Description of the key.
-        detail: String,
-    },
+    KeyExists { detail: String },
     /// The HSM does not support this kind of key.
     #[error("the HSM does not support {detail}")]
     Unsupported {
@@ -265,7 +253,6 @@ pub enum HsmError {
     /// The HSM or its session is gone, or it returned a device error.
     #[error("the HSM returned an error: {operation} failed with {code}")]
     Device {
-        /// Name of the operation.
         operation: &'static str,
         /// The PKCS#11 return code's name.
         code: String,
@@ -274,7 +261,6 @@ pub enum HsmError {
     /// had started is unknown.
     #[error("the HSM did not respond to {operation} in time ({})", if *.started { "outcome unknown" } else { "not started" })]
     Deadline {
-        /// Name of the operation.
         operation: &'static str,
         /// Whether the operation had started in the HSM.
         started: bool,
@@ -282,10 +268,7 @@ pub enum HsmError {
     /// The operation was not attempted, because the HSM has failed too often or too many calls are hung. The node
     /// probes the HSM in the background.
     #[error("the HSM is down: {detail}")]
-    Down {
-        /// A description of the problem.
-        detail: String,
-    },
+    Down { detail: String },
     /// More operations are queued than allowed.
     #[error("the HSM's queue is full; retry later, or send fewer concurrent requests")]
     Busy,

@@ -4,13 +4,11 @@ use std::collections::BTreeMap;
 use tally_domain::SecretBytes;
 use tally_domain::token::CardAmount;
 
-/// A decrypted card.
 pub struct CardData<'a> {
     /// The card number, in ASCII digits.
     pub number: &'a [u8],
     /// The month (1 to 12) and the four-digit year of expiry.
     pub expiry: Option<(u8, u16)>,
-    /// The holder's name.
     pub holder: Option<&'a str>,
     /// The card scheme's ID of the transaction in which the holder agreed to later charges.
     pub transaction_id: Option<&'a str>,
@@ -38,6 +36,5 @@ pub struct RenderedRequest {
     pub path: String,
     /// The headers, with lower-case names. They include `content-type`, and hold no card data.
     pub headers: Vec<(String, String)>,
-    /// The body.
     pub body: SecretBytes,
 }

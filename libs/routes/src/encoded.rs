@@ -12,7 +12,6 @@ const RUN_MIN_CHARS: usize = 32;
 const CVV_LABELS: [&str; 11] =
     ["cv2", "cvc", "cvv", "cvn", "cvd", "csc", "cvc2", "cvv2", "cardcode", "securitycode", "verificationvalue"];
 
-/// The shortest CVV.
 const CVV_MIN_DIGITS: usize = 3;
 
 /// Decodes the Base64 characters of a text at each alignment, and skips all others. Whatever precedes or wraps an

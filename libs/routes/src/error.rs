@@ -42,7 +42,6 @@ pub(crate) fn needs_edition(what: &str, rule: EditionRule) -> String {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`{field}` {detail}")]
 pub struct BadValue {
-    /// The parameter.
     pub field: String,
     /// The problem, worded to follow the name of the parameter, such as "must be `true` or `false`".
     pub detail: String,

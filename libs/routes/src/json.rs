@@ -5,7 +5,6 @@
 /// levels.
 const DEPTH_MAX: usize = 64;
 
-/// A syntax error.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Syntax {
     pub(crate) byte: usize,

@@ -40,7 +40,6 @@ pub(crate) enum Kind {
     OneOf(Vec<String>),
 }
 
-/// The parameters of a route.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Params {
     /// The currencies of the amount. Empty if the route has no amount.

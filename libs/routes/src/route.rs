@@ -56,7 +56,6 @@ impl Route {
         &self.url.host
     }
 
-    /// The URL's port.
     pub fn port(&self) -> u16 {
         self.url.port
     }

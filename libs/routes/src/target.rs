@@ -43,7 +43,6 @@ const RESERVED_HEADERS: [&str; 11] = [
 const CREDENTIAL_WORDS: [&str; 7] =
     ["authorization", "cookie", "apikey", "secret", "password", "authtoken", "accesstoken"];
 
-/// An HTTPS URL.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Url {
     /// A DNS name in lower case, or an IPv4 address.

@@ -9,7 +9,6 @@ use crate::placeholder::Placeholder;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Format {
-    /// JSON.
     Json,
     /// The encoding of HTML forms.
     Form,

@@ -21,7 +21,6 @@ pub const PAGE_TOKENS_MAX: u32 = 100;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct UpdateCall {
-    /// The card token.
     pub token: CardToken,
     /// The card's current revision.
     pub revision: u32,
@@ -44,11 +43,8 @@ pub struct ListCall {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ForwardCall {
-    /// The card token.
     pub token: CardToken,
-    /// The route.
     pub route: RouteName,
-    /// The amount, if the route has one.
     pub amount: Option<CardAmount>,
     /// [`values_commitment`] to the subject and the values of the route's parameters.
     pub values: Digest,
@@ -60,22 +56,17 @@ pub struct ForwardCall {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ExportCall {
-    /// The recipient.
     pub recipient: RecipientName,
     /// The maximum number of cards. Approvers see it, and limits are charged for it.
     pub rows_max: u32,
 }
 
-/// One of the actions of this module.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CardAction {
-    /// `update_card`.
     Update(UpdateCall),
     /// `list_tokens`.
     List(ListCall),
-    /// `forward`.
     Forward(ForwardCall),
-    /// `export`.
     Export(ExportCall),
 }
 
@@ -98,10 +89,8 @@ impl CardAction {
 }
 
 impl UpdateCall {
-    /// The action.
     pub const ACTION: ExactAction = ActionKind::UpdateCard.to_exact();
 
-    /// Builds the call.
     pub fn new(token: CardToken, revision: u32, details: Digest) -> Self {
         Self { token, revision, details }
     }
@@ -124,7 +113,6 @@ impl UpdateCall {
 }
 
 impl ListCall {
-    /// The action.
     pub const ACTION: ExactAction = ActionKind::ListTokens.to_exact();
 
     /// The canonical content of the action.
@@ -149,7 +137,6 @@ impl ListCall {
 }
 
 impl ForwardCall {
-    /// The action.
     pub const ACTION: ExactAction = ActionKind::Forward.to_exact();
 
     /// Builds a call that uses its own request ID as the idempotency key.
@@ -197,10 +184,8 @@ impl ForwardCall {
 }
 
 impl ExportCall {
-    /// The action.
     pub const ACTION: ExactAction = ActionKind::Export.to_exact();
 
-    /// Builds the call.
     pub fn new(recipient: RecipientName, rows_max: u32) -> Self {
         Self { recipient, rows_max }
     }

@@ -23,7 +23,6 @@ pub const ROWS_MAX: u32 = 10_000_000;
 pub struct TokenCall {
     /// The purpose, as the policy names it. May be empty if nothing is revealed.
     pub purpose: String,
-    /// The operation.
     pub call: Call,
 }
 

@@ -32,7 +32,6 @@ const PUBLIC_PREFIX_DIGITS: usize = 6;
 /// up to two.
 pub const BUCKETS_MAX: usize = 200_000;
 
-/// Limits of the guard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GuardLimits {
     /// The maximum number of card numbers with the same first and last digits that a client may query.

@@ -12,9 +12,7 @@ const ROTATE_PERCENT: u64 = 75;
 /// A version of a data key, with what depends on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DataKeyVersion {
-    /// Number of the version.
     pub number: DataKeyNumber,
-    /// Its state.
     pub state: VersionState,
     /// How often it has encrypted, including rows that are gone.
     pub seal_count: u64,
@@ -39,19 +37,15 @@ pub struct Retirable(());
 /// Why a key is not destroyed, or not used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum KeyRefusal {
-    /// Tokens or data keys still depend on the key.
     #[error("{tokens} card tokens and {data_keys} data keys still depend on the key; finish the rotation first", tokens = .0.tokens, data_keys = .0.data_keys)]
     StillNeeded(Dependents),
-    /// The key is the current one.
     #[error("the key is the current one; rotate first, because only a previous key version can be retired")]
     Current,
     /// The key has reached its maximum number of encryptions.
     #[error("the data key has been used as often as is safe; rotate it")]
     Spent,
-    /// The key is not the current one.
     #[error("the data key is not the current one; encrypt under the current one")]
     Previous,
-    /// The key is destroyed.
     #[error("the key is destroyed")]
     Destroyed,
 }

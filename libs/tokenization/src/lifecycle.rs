@@ -7,7 +7,6 @@ use tally_domain::token::StoredState;
 /// The stored part of a token's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StoredLifecycle {
-    /// The stored state.
     pub state: StoredState,
     /// The moment from which the token is expired.
     pub expires_at: Option<UnixMillis>,
@@ -24,7 +23,6 @@ pub enum TokenLifecycle {
     Suspended(Suspended),
     /// The card token has no reveals left.
     UsedUp(UsedUp),
-    /// The card token has expired.
     Expired(Expired),
     /// Its card number was destroyed.
     Shredded(Shredded),
@@ -39,7 +37,6 @@ pub struct Active {
     uses_left: Option<NonZeroU32>,
 }
 
-/// A suspended token.
 #[derive(Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Suspended {
@@ -51,11 +48,9 @@ pub struct Suspended {
 #[must_use]
 pub struct UsedUp(());
 
-/// An expired token.
 #[derive(Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Expired {
-    /// The expiry time.
     pub since: UnixMillis,
 }
 
@@ -67,13 +62,11 @@ pub struct Shredded(());
 /// Why a token cannot be revealed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NotUsable {
-    /// The card token is suspended.
     #[error("the card token is suspended; resume it first")]
     Suspended,
     /// The card token has no reveals left.
     #[error("the card token has been used as often as its domain allows; tokenize the card again")]
     UsedUp,
-    /// The card token has expired.
     #[error("the card token has expired; tokenize the card again")]
     Expired,
     /// Its card number was destroyed.
@@ -137,7 +130,6 @@ impl Active {
         }
     }
 
-    /// Suspends the token.
     pub fn suspend(self) -> Suspended {
         Suspended {
             stored: StoredLifecycle {
@@ -148,7 +140,6 @@ impl Active {
         }
     }
 
-    /// The token as it is stored.
     pub fn stored(&self) -> StoredLifecycle {
         let uses_left = self.uses_left.map(NonZeroU32::get);
         StoredLifecycle { state: StoredState::Active, expires_at: self.expires_at, uses_left }
@@ -161,7 +152,6 @@ impl Suspended {
         TokenLifecycle::at(StoredLifecycle { state: StoredState::Active, ..self.stored }, now)
     }
 
-    /// The token as it is stored.
     pub fn stored(&self) -> StoredLifecycle {
         self.stored
     }

@@ -10,23 +10,18 @@ use tally_domain::token::{CursorWrite, RotationRow, RotationState};
 /// Tokens in a page: enough to share an fsync, and few enough that a pause or a stop takes effect within a second.
 pub const PAGE_TOKENS: u32 = 256;
 
-/// A rotation, by its state.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Rotation {
-    /// It is running.
     Running(Running),
-    /// It is paused.
     Paused(Paused),
     /// All tokens are done.
     Finished(Finished),
 }
 
-/// A running rotation.
 #[derive(Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Running(Position);
 
-/// A paused rotation.
 #[derive(Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Paused(Position);
@@ -59,7 +54,6 @@ impl Rotation {
         }
     }
 
-    /// The row to store.
     pub fn row(&self) -> &RotationRow {
         match self {
             Self::Running(Running(position)) | Self::Paused(Paused(position)) | Self::Finished(Finished(position)) => {
@@ -96,7 +90,6 @@ impl Running {
         Ok((self, write))
     }
 
-    /// Pauses the rotation.
     pub fn pause(self, at: UnixMillis) -> (Paused, CursorWrite) {
         let (position, write) = self.0.transition(RotationState::Paused, at);
         (Paused(position), write)
@@ -110,7 +103,6 @@ impl Running {
 }
 
 impl Paused {
-    /// Resumes the rotation.
     pub fn resume(self, at: UnixMillis) -> (Running, CursorWrite) {
         let (position, write) = self.0.transition(RotationState::Running, at);
         (Running(position), write)

@@ -58,7 +58,6 @@ pub(crate) enum CharClass {
     Other,
 }
 
-/// Classifies a character.
 pub(crate) fn classify(c: char) -> CharClass {
     match c {
         'a'..='z' | 'A'..='Z' => CharClass::Letter,
@@ -85,7 +84,6 @@ pub(crate) fn is_space_or_dash(separator: char) -> bool {
 
 /// A group of digits in the text.
 struct Group {
-    /// The separator before it.
     separator: char,
     start: usize,
     end: usize,

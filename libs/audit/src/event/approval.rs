@@ -5,11 +5,8 @@ use tally_domain::{ApproverName, Digest, NodeName, RequestId, Tenant, UnixMillis
 /// This node holds a request until it has enough approvals.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ApprovalPending {
-    /// Tenant of the request.
     pub tenant: Tenant,
-    /// The request.
     pub request_id: RequestId,
-    /// Digest of the intent.
     pub intent_digest: Digest,
     /// The policy bundle that requires the approvals.
     pub bundle: Digest,

@@ -58,7 +58,6 @@ pub enum BundleEvent {
     /// The bundle in the next entry removes a node's machine from the roster. This entry records how much of that
     /// machine's log this node has seen.
     MachineLeft {
-        /// The node.
         node: NodeName,
         /// Number of entries in the longest log that the machine has presented, or 0 if it has presented none.
         size: u64,

@@ -8,11 +8,8 @@ use tally_domain::{Digest, KekEvent, KekNumber, KekVersion, KeyName, RequestId, 
 /// The request that caused an event. Its intent and its permit appear earlier in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CausingRequest {
-    /// Tenant of the request.
     pub tenant: Tenant,
-    /// The request.
     pub request_id: RequestId,
-    /// Digest of its intent.
     pub intent_digest: Digest,
 }
 
@@ -20,11 +17,8 @@ pub struct CausingRequest {
 /// been agreed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KekCreated {
-    /// The request.
     pub cause: CausingRequest,
-    /// The KEK.
     pub kek: KeyName,
-    /// The version number.
     pub number: KekNumber,
     /// ID of the version's key in the HSM.
     pub id: KekId,
@@ -37,20 +31,15 @@ pub struct KekCreated {
 pub struct KekChanged {
     /// The request; `None` for a destruction that has become due.
     pub cause: Option<CausingRequest>,
-    /// The KEK.
     pub kek: KeyName,
-    /// The version number.
     pub number: KekNumber,
-    /// The change.
     pub event: KekEvent,
 }
 
 /// A KEK, token domain or signing key was restored to this machine from a former machine's backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HsmKeyRestored {
-    /// The key.
     pub key: KeyName,
-    /// The digest of the key's backup file.
     pub file_digest: Digest,
     /// The versions of a KEK, as the former machine left them.
     pub versions: Vec<KekVersion>,
@@ -59,11 +48,8 @@ pub struct HsmKeyRestored {
 /// A KEK has wrapped or unwrapped data, and the result is about to be returned to the client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KekUsed {
-    /// The request.
     pub cause: CausingRequest,
-    /// The operation.
     pub kind: WrapKind,
-    /// The KEK.
     pub kek: KeyName,
     /// The version that wrapped the data or, for an unwrap, the version that unwrapped it.
     pub number: KekNumber,

@@ -6,9 +6,7 @@ use tally_domain::{BucketId, LimitId, UnixMillis};
 /// explains the decision. Votes and quorum certificates prove the charges.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BucketSnapshot {
-    /// The limit.
     pub limit: LimitId,
-    /// The limit bucket.
     pub bucket: BucketId,
     /// The bucket's total budget.
     pub max: u128,

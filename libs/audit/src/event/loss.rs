@@ -7,7 +7,6 @@ use tally_domain::{KeyName, UnixMillis};
 pub struct LossAccepted {
     /// When the operator accepted it. The entry is later if the node had an earlier edition then.
     pub accepted_at: UnixMillis,
-    /// What was lost.
     pub lost: Lost,
 }
 

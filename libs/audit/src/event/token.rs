@@ -5,25 +5,20 @@ use tally_domain::intent::Action;
 use tally_domain::token::CardToken;
 use tally_domain::{Digest, KeyName, ProcessorName, RecipientName};
 
-/// A token domain changed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DomainChanged {
     /// The request; `None` for background work that an earlier request has caused.
     pub cause: Option<CausingRequest>,
-    /// The token domain.
     pub domain: KeyName,
-    /// The change, in words.
     pub description: String,
 }
 
 /// An operation on cards or card tokens was performed, and the result is about to be returned to the client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokensUsed {
-    /// The request.
     pub cause: CausingRequest,
     /// The intent's action.
     pub action: Action,
-    /// The token domain.
     pub domain: KeyName,
     /// The purpose that the client has stated.
     pub purpose: String,
@@ -42,18 +37,13 @@ pub struct TokensUsed {
 /// A step of updating, forwarding or exporting cards. The intent names the card token, route, amount or recipient.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CardActionTaken {
-    /// The request.
     pub cause: CausingRequest,
-    /// The token domain.
     pub domain: KeyName,
-    /// The step.
     pub step: CardStep,
 }
 
-/// A step of an action on cards.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CardStep {
-    /// A card was updated.
     Updated {
         /// The card's revision afterwards.
         revision: u32,
@@ -61,10 +51,7 @@ pub enum CardStep {
     /// The node is about to send a forward to this processor, and will never send it again.
     ForwardSent(ProcessorName),
     /// The processor has responded to a forward.
-    ForwardAnswered {
-        /// The HTTP status.
-        status: u16,
-    },
+    ForwardAnswered { status: u16 },
     /// The node has stopped waiting for the response to a forward. A node that crashes while it waits logs nothing.
     ForwardInDoubt {
         /// The cause, such as a timeout.

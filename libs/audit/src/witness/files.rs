@@ -11,7 +11,6 @@ pub const COSIGNED_DIR: &str = "cosigned";
 /// The directory of time stamps.
 pub const TIMESTAMPS_DIR: &str = "timestamps";
 
-/// The extension of a signed note.
 pub const NOTE_EXTENSION: &str = "txt";
 
 /// The extension of a time stamp. The note with the same stem is the stamped data.
@@ -27,7 +26,6 @@ pub struct EvidenceFile {
     pub name: String,
     /// The size of the log that it refers to.
     pub log_size: u64,
-    /// Its bytes.
     pub content: Vec<u8>,
 }
 

@@ -103,7 +103,6 @@ impl VerifierKey {
         &self.name
     }
 
-    /// The public key.
     pub fn public_key(&self) -> &VerifyingKey {
         &self.key
     }

@@ -1,5 +1,5 @@
 //! Tests recovery shares, keys, backups and grants through the crate's public API.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, missing_docs, reason = "tests fail loudly")]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
 
 mod hsm_backup;
 mod import;

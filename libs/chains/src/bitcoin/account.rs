@@ -30,7 +30,6 @@ impl AddressType {
         }
     }
 
-    /// Returns the default address type of a scheme.
     pub fn default_for(scheme: Scheme) -> Self {
         if scheme == Scheme::Taproot { Self::P2tr } else { Self::P2wpkh }
     }

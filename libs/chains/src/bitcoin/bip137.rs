@@ -36,7 +36,6 @@ pub enum BadSignature {
     Mismatch,
 }
 
-/// The digest that is signed.
 pub fn digest(message: &[u8]) -> Digest {
     Digest::of(&Digest::of(&[PREFIX, &serialize(&message.to_vec())].concat()).0)
 }

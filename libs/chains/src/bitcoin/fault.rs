@@ -9,13 +9,10 @@ use std::fmt;
 use tally_domain::signatures::SIGNATURES_MAX;
 use tally_domain::{Coded, DerivationPath, Phrase, Reason, Text, coded, phrase};
 
-/// A fault in a PSBT, with its location.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 #[error("{part}{fault}")]
 pub struct BadPsbt {
-    /// The location.
     pub part: PsbtPart,
-    /// The fault.
     pub fault: PsbtFault,
 }
 
@@ -24,9 +21,7 @@ pub struct BadPsbt {
 pub enum PsbtPart {
     /// The file, or its global map.
     Global,
-    /// An input.
     Input(usize),
-    /// An output.
     Output(usize),
 }
 
@@ -46,7 +41,6 @@ impl Coded for PsbtPart {
     }
 }
 
-/// A fault in one part of a PSBT.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 #[non_exhaustive]
 pub enum PsbtFault {
@@ -84,10 +78,7 @@ pub enum PsbtFault {
     Truncated,
     /// Something follows the last map.
     #[error("it has {count} trailing bytes; export it again, and do not save a binary file with a text editor")]
-    TrailingBytes {
-        /// Number of trailing bytes.
-        count: usize,
-    },
+    TrailingBytes { count: usize },
     /// One key twice in a map.
     #[error("a field of type 0x{kind:02x} appears twice")]
     Duplicate {
@@ -96,11 +87,7 @@ pub enum PsbtFault {
     },
     /// A known field with a key or value of another form, or in the wrong version.
     #[error("the field of type 0x{kind:02x} does not conform to BIP-174, BIP-370 or BIP-371 for this PSBT version")]
-    Field {
-        /// The field's type.
-        kind: u8,
-    },
-    /// A required field is missing.
+    Field { kind: u8 },
     #[error("the field of type 0x{kind:02x} is missing")]
     Missing {
         /// The field's type.
@@ -108,10 +95,7 @@ pub enum PsbtFault {
     },
     /// Neither version 0 nor 2.
     #[error("version {version} is not supported; use version 0 or 2")]
-    Version {
-        /// The stated version.
-        version: u32,
-    },
+    Version { version: u32 },
     /// Silent payments, MuSig2, or a signed message.
     #[error("it has fields for {what}, which are not supported")]
     Unsupported {
@@ -126,19 +110,13 @@ pub enum PsbtFault {
         "it has {count} inputs, but a transaction that Bitcoin nodes relay has room for at most 1738 P2TR, 1469 \
          P2WPKH, 1098 P2SH-P2WPKH or 675 P2PKH inputs; split it into several transactions"
     )]
-    TooManyInputs {
-        /// Number of inputs.
-        count: usize,
-    },
+    TooManyInputs { count: usize },
     /// More inputs than edition 2 allows.
     #[error(
         "it has {count} inputs, but the maximum is {SIGNATURES_MAX}; split it into several transactions, or \
          use a policy bundle with `edition = 3`, which signs as many as Bitcoin nodes relay"
     )]
-    TooManyInputsForEdition {
-        /// Number of inputs.
-        count: usize,
-    },
+    TooManyInputsForEdition { count: usize },
     /// The transaction exceeds the weight that Bitcoin nodes relay even without signatures.
     #[error(
         "the transaction exceeds the {max} virtual bytes that Bitcoin nodes relay, which hold about 3200 P2WPKH \
@@ -158,7 +136,6 @@ pub enum PsbtFault {
         max: u64,
         /// The kind of transaction that has this limit.
         what: Phrase,
-        /// Number of inputs.
         inputs: usize,
         /// How many of the first inputs fit.
         fit: usize,
@@ -180,10 +157,7 @@ pub enum PsbtFault {
     },
     /// A transaction version that Bitcoin nodes do not relay.
     #[error("the transaction has version {version}; Bitcoin nodes relay only versions 1 to 3")]
-    TransactionVersion {
-        /// The stated version.
-        version: i32,
-    },
+    TransactionVersion { version: i32 },
     /// Inputs ask for lock times of both kinds.
     #[error("some inputs need a lock time by height, and others one by time (BIP-370)")]
     LockTimes,
@@ -193,7 +167,6 @@ pub enum PsbtFault {
     /// An amount is out of range.
     #[error("an amount is above 21 million bitcoins, or an input has zero value and no ordinary previous transaction")]
     Amount,
-    /// The outputs are worth more than the inputs.
     #[error("the outputs are worth more than the inputs")]
     Overspent,
     /// An input is final.
@@ -205,7 +178,6 @@ pub enum PsbtFault {
         /// The index of that input.
         input: usize,
     },
-    /// Every input is an anchor.
     #[error("all inputs are anchors, which need no signature; add one of this key's coins to pay the fee")]
     OnlyAnchors,
     /// The input has neither the previous transaction nor its output.
@@ -223,7 +195,6 @@ pub enum PsbtFault {
     /// The previous transaction has fewer outputs.
     #[error("it spends output {index} of a previous transaction that has {outputs} output(s)")]
     NoSuchOutput {
-        /// The outpoint's index.
         index: u32,
         /// How many outputs there are.
         outputs: usize,

@@ -42,7 +42,6 @@ pub fn derive_xpub(wallet: &Wallet, path: &DerivationPath) -> Option<Xpub> {
     KeyDeriver::new(wallet, Edition::NEWEST)?.derive_own(path.steps()).ok()?
 }
 
-/// The key at a path.
 pub(crate) fn child(wallet: &Wallet, path: &DerivationPath) -> Option<PublicKey> {
     derive_xpub(wallet, path).map(|key| key.public_key)
 }

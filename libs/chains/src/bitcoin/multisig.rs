@@ -32,7 +32,6 @@ enum Agreement {
     },
 }
 
-/// A multisig wallet.
 struct MultisigWallet {
     wrap: ScriptWrapping,
     needed: usize,

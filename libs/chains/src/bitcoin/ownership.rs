@@ -20,11 +20,7 @@ pub enum ForeignCoin {
         "a key of scheme `{scheme}` cannot spend this type of coin: Taproot coins need a Taproot key, and all others \
          an ECDSA key. Spend the coins of each key in a transaction of their own"
     )]
-    Scheme {
-        /// The key's scheme.
-        scheme: Scheme,
-    },
-    /// The coin is not at the address of a key that has only one.
+    Scheme { scheme: Scheme },
     #[error("the coin is not at this key's address, and a key in an HSM has no child keys; spend only its own coins")]
     NoChildren,
     /// The input has no derivation path.
@@ -42,7 +38,6 @@ pub enum ForeignCoin {
          all inputs are below, or remove the input"
     )]
     OtherAccount {
-        /// The coin's path.
         path: DerivationPath,
         /// The request's path.
         account: DerivationPath,

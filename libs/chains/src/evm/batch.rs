@@ -26,7 +26,6 @@ use tally_domain::facts::{
 const SELECTOR_BYTES: usize = 4;
 const WORD_BYTES: usize = 32;
 
-/// One call that a contract makes.
 #[derive(Clone, Copy)]
 pub(crate) struct Call<'a> {
     /// Whether this is a `delegatecall`, which runs the callee's code as the caller.

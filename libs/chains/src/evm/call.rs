@@ -50,7 +50,6 @@ alloy_sol_types::sol! {
     }
 }
 
-/// The effects of a transaction.
 pub(super) struct Effects {
     /// The name of the function; `transfer` where there is none.
     pub(super) method: &'static str,

@@ -56,7 +56,6 @@ pub enum EvmFees {
 pub struct AccessListItem {
     /// The account.
     pub address: [u8; 20],
-    /// Keys of its storage.
     pub storage_keys: Vec<[u8; 32]>,
 }
 

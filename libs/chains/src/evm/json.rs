@@ -24,7 +24,6 @@ const LIBRARY_FIELDS: [&str; 5] = ["nonceManager", "ccipReadEnabled", "enableCci
 pub struct TransactionRequest {
     /// The sender, if the JSON names one. It is not a field of the transaction.
     pub from: Option<[u8; 20]>,
-    /// The fields to sign.
     pub fields: EvmFields,
 }
 

@@ -8,14 +8,11 @@ use serde_json::{Map, Value, json};
 /// The offset that EIP-155 adds to `v`, in addition to twice the chain id.
 const EIP155_V: u128 = 35;
 
-/// A signed transaction and its parts.
 #[derive(Debug, Clone, Copy)]
 pub struct SignedEvmTransaction<'a> {
     /// The sender's address.
     pub from: &'a str,
-    /// The signed fields.
     pub fields: &'a EvmFields,
-    /// The raw signed transaction.
     pub raw: &'a [u8],
     /// r and s.
     pub signature: &'a [u8],
@@ -24,7 +21,6 @@ pub struct SignedEvmTransaction<'a> {
 }
 
 impl SignedEvmTransaction<'_> {
-    /// As JSON.
     pub fn to_json(&self) -> Value {
         let fields = self.fields;
         let (r, s) = self.signature.split_at_checked(32).unwrap_or_default();

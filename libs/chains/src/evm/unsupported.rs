@@ -8,7 +8,6 @@ use tally_domain::Coded;
 /// A known type of transaction that is never signed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Coded)]
 pub enum UnsupportedType {
-    /// EIP-4844.
     #[error("transactions with blobs (EIP-4844, type 0x03) are not signed; post blobs from another wallet")]
     Blob,
     /// EIP-7702.

@@ -15,7 +15,6 @@ pub(super) const EXCERPT_MAX_CHARS: usize = 64;
 pub struct BadPayment {
     /// Line of the file, from 1.
     pub line: usize,
-    /// The fault on that line.
     pub fault: Fault,
 }
 
@@ -32,7 +31,6 @@ pub enum Fault {
         /// The first byte that does not fit.
         byte: u8,
     },
-    /// UTF-16 without a byte-order mark.
     #[error("the file is UTF-16 without a byte-order mark; save it as UTF-8")]
     MissingBom,
     /// A character is truncated or invalid.
@@ -41,53 +39,33 @@ pub enum Fault {
         /// The encoding that the byte-order mark indicates.
         encoding: &'static str,
     },
-    /// The declared encoding is not supported.
     #[error("the file declares the encoding `{declared}`, which is not supported; save it as UTF-8")]
-    Encoding {
-        /// Its name.
-        declared: String,
-    },
+    Encoding { declared: String },
     /// A declared encoding that the file does not have.
     #[error("the file declares the encoding `{declared}`, but is saved as UTF-8; change the declaration to UTF-8")]
-    Misdeclared {
-        /// Its name.
-        declared: String,
-    },
-    /// A byte is invalid or unsupported in the declared encoding.
+    Misdeclared { declared: String },
     #[error("the byte 0x{byte:02X} is invalid or unsupported in the declared encoding `{declared}`; save it as UTF-8")]
     InvalidByte {
-        /// Its name.
         declared: String,
         /// The first byte that does not fit.
         byte: u8,
     },
-    /// A character that XML does not allow.
     #[error("there is {character}, which XML does not allow; remove it")]
-    Control {
-        /// The character.
-        character: HiddenChar,
-    },
+    Control { character: HiddenChar },
     /// An XML declaration of another version.
     #[error("the XML declaration must say version 1.0")]
     Declaration,
     /// The file ends before its last element does.
     #[error("the file ends inside an element; it may be truncated")]
     Truncated,
-    /// Not well-formed XML.
     #[error("this is not well-formed XML: {message}")]
-    NotXml {
-        /// The XML parser's message.
-        message: Text,
-    },
+    NotXml { message: Text },
     /// A document type, which could define entities.
     #[error("the file has a document type (DTD), which is not supported; remove it")]
     Doctype,
     /// An entity that XML does not predefine, or an invalid numeric character reference.
     #[error("`&{name};` is not supported; write the character itself")]
-    Entity {
-        /// Its name.
-        name: String,
-    },
+    Entity { name: String },
     /// A processing instruction, which programs may or may not follow.
     #[error("the file has a processing instruction (`<?`), which is not supported; remove it")]
     Instruction,
@@ -101,20 +79,13 @@ pub enum Fault {
     },
     /// A prefix is not bound to a namespace.
     #[error("the prefix `{prefix}` is bound to no namespace; declare it with `xmlns:{prefix}`")]
-    Unbound {
-        /// The prefix.
-        prefix: String,
-    },
+    Unbound { prefix: String },
     /// An element of another standard.
     #[error("`{element}` is not in the document's namespace; remove it")]
-    Foreign {
-        /// The element.
-        element: String,
-    },
+    Foreign { element: String },
     /// More namespaces than programs ever bind.
     #[error("the file binds too many namespaces; keep only the pain.001 namespace")]
     TooManyNamespaces,
-    /// Elements are nested too deeply.
     #[error("the file's XML elements are nested more than {DEPTH_MAX} deep")]
     TooDeep,
     /// More than [`ELEMENTS_MAX`].
@@ -141,7 +112,6 @@ pub enum Fault {
     /// An element that is not on the list of those that are read here.
     #[error("`{element}` in `{within}` is not supported, and a bank could act on it; remove it")]
     Unknown {
-        /// The element.
         element: String,
         /// Its parent.
         within: String,
@@ -156,31 +126,23 @@ pub enum Fault {
     },
     /// The execution date lacks the `Dt` wrapper that versions 09 and 11 require.
     #[error("in this version the date is in an element of its own; put it into `Dt`: `<Dt>{given}</Dt>`")]
-    BareDate {
-        /// The date.
-        given: String,
-    },
+    BareDate { given: String },
     /// The execution date has a `Dt` or `DtTm` wrapper, which version 03 does not allow.
     #[error("in pain.001.001.03 `ReqdExctnDt` has the date itself; remove the element around it")]
     DateInElement,
     /// An attribute that is not read here.
     #[error("attribute `{attribute}` of `{element}` is not supported; remove it")]
     Attribute {
-        /// The attribute.
         attribute: String,
         /// The element that has it.
         element: String,
     },
     /// Text beside elements.
     #[error("`{element}` must contain only elements; remove its text")]
-    Text {
-        /// The element.
-        element: String,
-    },
+    Text { element: String },
     /// An element that may be there only once.
     #[error("`{element}` appears more than once in `{within}`; keep only one")]
     Duplicate {
-        /// The element.
         element: String,
         /// Its parent.
         within: String,
@@ -188,7 +150,6 @@ pub enum Fault {
     /// An element that must be there.
     #[error("`{element}` is missing in `{within}`")]
     Missing {
-        /// The element.
         element: &'static str,
         /// Its parent.
         within: String,
@@ -198,14 +159,10 @@ pub enum Fault {
         "`{element}` is already set for the whole block (`PmtInf`); set it either for the block or for each \
          transfer"
     )]
-    SetAtBothLevels {
-        /// The element.
-        element: &'static str,
-    },
+    SetAtBothLevels { element: &'static str },
     /// A value is malformed.
     #[error("`{given}` is not a valid `{element}`: {want}")]
     Value {
-        /// The element.
         element: String,
         /// The supplied value, truncated.
         given: String,
@@ -214,51 +171,29 @@ pub enum Fault {
     },
     /// The value is not a valid IBAN of any country.
     #[error("`{given}` is not a valid IBAN: {why}")]
-    Iban {
-        /// The supplied value.
-        given: String,
-        /// The reason that it is invalid.
-        why: BadIban,
-    },
+    Iban { given: String, why: BadIban },
     /// An invisible character in a field that allows only letters, digits and punctuation.
     #[error("there is {character} in `{element}`; remove it")]
-    Hidden {
-        /// The element.
-        element: String,
-        /// The character.
-        character: HiddenChar,
-    },
+    Hidden { element: String, character: HiddenChar },
     /// A non-IBAN account number lacks the bank that is needed to interpret it.
     #[error("the account is not an IBAN, so its bank must be given by BIC or by clearing system and member number")]
     AccountWithoutBank,
     /// A currency of which the decimals are not known.
     #[error("`{code}` is not a supported ISO 4217 currency code")]
-    UnknownCurrency {
-        /// The code.
-        code: String,
-    },
-    /// A second currency.
+    UnknownCurrency { code: String },
     #[error("the file mixes `{other}` with `{first}`; send a separate file for each currency")]
-    TwoCurrencies {
-        /// The first currency in the file.
-        first: &'static str,
-        /// The conflicting currency.
-        other: &'static str,
-    },
+    TwoCurrencies { first: &'static str, other: &'static str },
     /// The amount is zero or negative.
     #[error("the amount `{given}` must be greater than zero")]
     NotPositive {
         /// The amount.
         given: String,
     },
-    /// More decimals than the currency has.
     #[error("`{given}` has more decimals than {currency}, which has {decimals}")]
     Decimals {
         /// The amount.
         given: String,
-        /// The currency.
         currency: &'static str,
-        /// Its decimals.
         decimals: u8,
     },
     /// `NbOfTxs` is wrong.
@@ -266,9 +201,7 @@ pub enum Fault {
     Count {
         /// Group header or block.
         within: String,
-        /// The stated count.
         stated: u64,
-        /// The actual count.
         counted: u64,
     },
     /// `CtrlSum` is wrong.
@@ -276,7 +209,6 @@ pub enum Fault {
     Sum {
         /// Group header or block.
         within: String,
-        /// The stated sum.
         stated: String,
         /// The actual sum.
         added: String,
@@ -284,7 +216,6 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// The fault at this line.
     pub(super) fn at(self, line: usize) -> BadPayment {
         BadPayment { line, fault: self }
     }

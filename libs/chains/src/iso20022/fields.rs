@@ -42,7 +42,6 @@ impl<'a> Fields<'a> {
         self.name.to_owned()
     }
 
-    /// The element's line.
     pub(super) fn line(&self) -> usize {
         self.line
     }

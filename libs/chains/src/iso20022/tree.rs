@@ -96,7 +96,6 @@ impl<'a> Element<'a> {
         self.tree.outermost(self.descendants)
     }
 
-    /// The fault at this element.
     pub(super) fn fault(&self, fault: Fault) -> BadPayment {
         fault.at(self.line)
     }

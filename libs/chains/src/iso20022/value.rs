@@ -125,7 +125,6 @@ pub(super) fn iban_in_other_id(element: &Element<'_>) -> Result<Option<Account>,
     }
 }
 
-/// The currency of this code.
 pub(super) fn currency(element: &Element<'_>, code: &str) -> Result<Currency, BadPayment> {
     Currency::parse(code).ok_or_else(|| element.fault(Fault::UnknownCurrency { code: excerpt(code) }))
 }
@@ -167,7 +166,6 @@ pub(super) fn sum(element: &Element<'_>) -> Result<Decimal, BadPayment> {
     value(element, DECIMAL_FORM, Decimal::parse)
 }
 
-/// A count.
 pub(super) fn count(element: &Element<'_>) -> Result<u64, BadPayment> {
     value(element, phrase!("payment.count", "1 to 15 digits"), |s| {
         let digits = (1..=COUNT_DIGITS_MAX).contains(&s.len()) && s.bytes().all(|b| b.is_ascii_digit());

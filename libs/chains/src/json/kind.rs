@@ -7,7 +7,6 @@ pub enum OtherDocument {
     /// A body of JSON-RPC 2.0.
     #[error("this is a JSON-RPC call; give the object that is inside its `params`")]
     Call,
-    /// EIP-712.
     #[error("this is typed data (EIP-712); sign it with `tally sign --typed-data`, or `eth_signTypedData_v4`")]
     TypedData,
     /// A Safe transaction as exported by the Safe app and services, without the EIP-712 types that its owners sign.
@@ -28,7 +27,6 @@ pub enum OtherDocument {
          (`TransferWithAuthorization` of EIP-3009), and give that to `tally sign --typed-data`"
     )]
     X402,
-    /// A transaction for an EVM chain.
     #[error("this is a transaction; sign it with `tally sign --evm-tx`, or `eth_signTransaction`")]
     Transaction,
 }

@@ -25,7 +25,6 @@ pub enum NotReadable {
         /// The first byte that does not fit.
         byte: u8,
     },
-    /// UTF-16 or UTF-32.
     #[error("not UTF-8, but UTF-16 or UTF-32")]
     Wide,
     /// A control character, which is invisible or moves the displayed text.

@@ -57,7 +57,6 @@ pub(super) enum Call<'a> {
     OtherComputeBudget,
 }
 
-/// A transfer of SPL tokens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct TokenTransfer {
     /// Token or Token-2022.

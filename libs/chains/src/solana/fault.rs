@@ -30,17 +30,9 @@ pub enum BadSolana {
     InvalidVersionOne,
     /// One account twice, which validators refuse.
     #[error("the message lists the account {account} twice")]
-    DuplicateAccount {
-        /// The duplicated account.
-        account: String,
-    },
-    /// A signature that is there does not verify.
+    DuplicateAccount { account: String },
     #[error("the signature of {signer} does not verify; it may be for an earlier form of the transaction")]
-    InvalidSignature {
-        /// The signer's address.
-        signer: String,
-    },
-    /// The text is not a valid address.
+    InvalidSignature { signer: String },
     #[error("`{given}` is not a valid Solana address: it must be 32 bytes in Base58, which is case-sensitive")]
     Address {
         /// The input, truncated.
@@ -51,12 +43,7 @@ pub enum BadSolana {
         "the key's address at {path}, {address}, is not among the transaction's signers; name the paths that \
          sign with --signer, and a path that only receives with --to-path"
     )]
-    NotASigner {
-        /// The derivation path.
-        path: DerivationPath,
-        /// Its address.
-        address: String,
-    },
+    NotASigner { path: DerivationPath, address: String },
     /// A token account that belongs to another wallet than the transaction or the request says.
     #[error(
         "the transaction neither transfers to nor creates the associated token account of the payee {payee}, \
@@ -66,7 +53,6 @@ pub enum BadSolana {
         /// The wallet that was named.
         payee: String,
     },
-    /// An off-chain message must be text.
     #[error("an off-chain message must be UTF-8 text of less than 64 KiB")]
     NotText,
 }

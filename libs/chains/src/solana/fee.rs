@@ -7,7 +7,6 @@ use super::message::{Instruction, Message};
 /// The fee for each signature.
 const SIGNATURE_LAMPORTS: u128 = 5_000;
 
-/// The micro-lamports in one lamport.
 const MICRO_LAMPORTS: u128 = 1_000_000;
 
 /// Default compute units per instruction when the transaction sets no limit, for built-in programs (SIMD-0170) and for

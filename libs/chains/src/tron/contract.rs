@@ -18,10 +18,13 @@ const DELEGATION_MIN_SUN: i64 = 1_000_000;
 /// What a contract does.
 pub(super) enum Effect {
     /// Pays TRX, or the TRC-20 token with this address.
-    Payment { token: Option<Account>, to: Account, amount: u128 },
+    Payment {
+        token: Option<Account>,
+        to: Account,
+        amount: u128,
+    },
     /// Lends a resource, or takes it back.
     Loan(Loan),
-    /// Anything else.
     Opaque(Opaque),
 }
 

@@ -30,7 +30,6 @@ pub enum BadTron {
     /// The type's number and URL name different types.
     #[error("the contract has the type {number}, which does not match its type URL `{url}`")]
     TypeMismatch {
-        /// The type's number.
         number: i32,
         /// The URL, truncated.
         url: String,
@@ -53,7 +52,6 @@ pub enum BadTron {
         what: Phrase,
         /// Its size.
         bytes: usize,
-        /// The limit.
         max: usize,
     },
     /// The contract acts for another account.
@@ -66,7 +64,6 @@ pub enum BadTron {
         owner: String,
         /// The signing path.
         path: DerivationPath,
-        /// Its address.
         address: String,
     },
     /// The text is not a valid address.
@@ -75,7 +72,6 @@ pub enum BadTron {
         /// The input, truncated.
         given: String,
     },
-    /// A Tron message.
     #[error("only transactions are signed, not messages")]
     Message,
     /// A transaction was submitted as a message, so signing it would bypass the rules for transactions.
@@ -87,7 +83,6 @@ pub enum BadTron {
     /// A file holds no transaction in a known form.
     #[error("{0}")]
     File(String),
-    /// A file's transaction has a signature.
     #[error("the transaction already has a signature; multi-signature accounts are not supported")]
     AlreadySigned,
     /// The JSON describes another transaction than its `raw_data_hex`.

@@ -1,6 +1,5 @@
 //! Tron's contract types, from `ContractType` in the protocol's `Tron.proto`. In Tron's terms, a *contract* is the
 //! operation of a transaction, and a program on the chain is a *smart contract*.
-#![allow(missing_docs, reason = "the names are those of Tron's protocol")]
 
 use super::BadTron;
 use crate::excerpt::excerpt;

@@ -3,7 +3,6 @@
 //! A message is accepted only if encoding it again gives the same bytes. That refuses unknown, repeated and reordered
 //! fields, which another parser could read differently. The fields `auths`, `scripts`, `provider` and `ContractName` are
 //! left out on purpose: they have no use today, and could get one.
-#![allow(missing_docs, reason = "the names are those of Tron's protocol")]
 
 use super::address::{self, Account};
 use super::{BadTron, types};

@@ -7,7 +7,6 @@ use super::types::{Atom, MemberType, Types};
 use alloy_primitives::{Address, B256, U256, keccak256};
 use tally_domain::phrase;
 
-/// The name of the domain's type.
 pub(super) const TYPE_NAME: &str = "EIP712Domain";
 
 /// The members that a domain can have, in their order (definition of domainSeparator).
@@ -22,7 +21,6 @@ const MEMBERS: [(&str, Atom, &str); 5] = [
 /// Maximum bit length of a chain id. Wallets accept none larger (EIP-2294).
 const CHAIN_ID_BITS: usize = 63;
 
-/// The domain of a document.
 pub(super) struct Domain {
     pub(super) name: Option<String>,
     pub(super) version: Option<String>,

@@ -9,10 +9,7 @@ use tally_domain::{Coded, Phrase, Text};
 pub enum BadTypedData {
     /// Invalid JSON, or a duplicate key in an object.
     #[error("the JSON cannot be read: {message}")]
-    Json {
-        /// The parser's message.
-        message: String,
-    },
+    Json { message: String },
     /// A different kind of document, which is signed another way or only contains the typed data.
     #[error("{0}")]
     Other(OtherDocument),
@@ -25,7 +22,6 @@ pub enum BadTypedData {
     /// A part of the document has the wrong name.
     #[error("`{name}` is called `{part}` in typed data; give it that name")]
     Misnamed {
-        /// The name.
         name: String,
         /// The correct name.
         part: &'static str,
@@ -33,7 +29,6 @@ pub enum BadTypedData {
     /// A value does not match its type.
     #[error("`{path}` is {given}; it must be {want}")]
     Value {
-        /// The value's path.
         path: String,
         /// The supplied value.
         given: Box<Text>,
@@ -42,28 +37,18 @@ pub enum BadTypedData {
     },
     /// A required member is missing.
     #[error("`{path}` is missing")]
-    Missing {
-        /// The member's path.
-        path: String,
-    },
+    Missing { path: String },
     /// A member would not be covered by the signature, so displaying it could mislead approvers.
     #[error(
         "`{path}` is not declared in any type, so it would not be signed; correct its name, or remove it if unneeded"
     )]
-    Unsigned {
-        /// The member's path.
-        path: String,
-    },
+    Unsigned { path: String },
     /// A member of the domain that its type does not have: some wallets would sign it, others not.
     #[error("`{path}` is not declared in types.EIP712Domain; declare it there if the contract's domain has it")]
-    Undeclared {
-        /// The member's path.
-        path: String,
-    },
+    Undeclared { path: String },
     /// A domain member is declared with a different type than EIP-712 specifies.
     #[error("`{path}` is declared as {given}; it must be {want}")]
     Declared {
-        /// The member's path.
         path: String,
         /// Its type in the document.
         given: String,
@@ -72,19 +57,10 @@ pub enum BadTypedData {
     },
     /// A type that is not known here and not defined.
     #[error("type `{name}` is not defined")]
-    UnknownType {
-        /// Its name.
-        name: String,
-    },
+    UnknownType { name: String },
     /// A type definition has an invalid type name or member.
     #[error("`{name}` is not valid in a type definition: {why}")]
-    Type {
-        /// Its name.
-        name: String,
-        /// The reason that it is invalid.
-        why: Phrase,
-    },
-    /// `primaryType` is `EIP712Domain`.
+    Type { name: String, why: Phrase },
     #[error("primaryType must be a type of the message, not EIP712Domain")]
     PrimaryType,
     /// `primaryType` is missing and cannot be inferred.
@@ -101,7 +77,6 @@ pub enum BadTypedData {
     TooLarge {
         /// The quantity that exceeds the limit.
         what: Phrase,
-        /// The limit.
         limit: usize,
     },
 }

@@ -19,7 +19,6 @@ const NAME_MAX_BYTES: usize = 128;
 /// Definitions by name.
 pub(super) struct Types(BTreeMap<String, Vec<Member>>);
 
-/// A member of a struct.
 pub(super) struct Member {
     pub(super) name: String,
     /// The member's type as written in the document, such as `uint256[]`.
@@ -27,7 +26,6 @@ pub(super) struct Member {
     pub(super) kind: MemberType,
 }
 
-/// A type.
 pub(super) enum MemberType {
     Atom(Atom),
     /// A struct, by name.

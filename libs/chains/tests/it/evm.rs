@@ -202,7 +202,6 @@ fn raw_transactions_and_signers_match_ethereumjs() {
     }
 }
 
-/// The examples of EIP-55.
 #[test]
 fn addresses_have_the_checksum_of_eip_55() {
     for address in [

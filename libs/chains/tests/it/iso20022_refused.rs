@@ -138,7 +138,6 @@ fn invalid_utf8_and_truncated_files_are_rejected() {
     assert!(matches!(fault(with(V11, "<Document ", "<Document xmlns=\"\" ")), Fault::NotXml { .. }));
 }
 
-/// Size, nesting depth and element counts are all bounded.
 #[test]
 fn size_depth_and_element_counts_are_bounded() {
     assert_eq!(fault("<a>".repeat(1_000_000)), Fault::TooDeep);

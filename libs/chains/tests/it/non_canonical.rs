@@ -214,7 +214,6 @@ fn arguments_at_non_canonical_offsets_are_opaque() {
     }
 }
 
-/// A value in RLP.
 #[derive(Clone)]
 enum Rlp {
     Bytes(Vec<u8>),

@@ -274,7 +274,6 @@ fn the_domains_salt_is_a_fact() {
     assert_ne!(digest(&salted), digest(&mail()));
 }
 
-/// An unlimited allowance for the spender.
 fn unlimited(contract: &str) -> Allowance {
     allowed(contract, contract, AllowanceCap::Unlimited, None, None)
 }

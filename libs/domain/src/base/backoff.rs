@@ -7,7 +7,6 @@ use std::time::Duration;
 pub struct ExponentialBackoff {
     /// The delay before the first retry.
     pub initial: Duration,
-    /// The longest delay.
     pub max: Duration,
 }
 

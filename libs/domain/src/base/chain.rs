@@ -81,7 +81,6 @@ described! {
 }
 
 impl ExactNetwork {
-    /// The network's family.
     pub fn family(self) -> ChainFamily {
         self.spec().family
     }
@@ -96,7 +95,6 @@ impl ExactNetwork {
         self.spec().chain
     }
 
-    /// The main network of its family.
     pub fn main(self) -> Self {
         self.family().spec().main
     }

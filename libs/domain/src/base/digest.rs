@@ -48,7 +48,6 @@ impl TaggedHash {
         Self(Sha256::new()).field(tag.as_bytes())
     }
 
-    /// Adds one field.
     #[must_use]
     pub fn field(mut self, bytes: &[u8]) -> Self {
         self.0.update((bytes.len() as u64).to_be_bytes());

@@ -13,25 +13,19 @@ use std::path::Path;
 pub enum Actor {
     /// The person who ran the command.
     You,
-    /// Any one admin.
     Admin,
     /// An admin who has not signed the bundle yet.
     AnotherAdmin,
     /// The holder of the certificate authority's key.
     Authority,
-    /// The owner of a client.
     ClientOwner,
     /// The holders of a node's recovery shares.
     Custodians(NodeName),
-    /// Any one operator.
     AnyOperator,
-    /// Every node's operator.
     EachOperator,
     /// The operators of all nodes except the one that the step concerns.
     OtherOperators,
-    /// The operator of this node.
     Operator(NodeName),
-    /// The operators of these nodes.
     Operators(Vec<NodeName>),
 }
 

@@ -88,7 +88,6 @@ impl SignerSet {
         self.0.iter().copied()
     }
 
-    /// Whether `p` is a member.
     pub fn contains(&self, p: PartyIndex) -> bool {
         self.0.contains(&p)
     }

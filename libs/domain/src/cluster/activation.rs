@@ -41,11 +41,9 @@ pub struct BundleName {
 /// A node's vote to activate a bundle. The votes of a quorum must be the same, to the byte.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BundleVote {
-    /// The nodes' cluster.
     pub cluster: ClusterId,
     /// The digest of the preceding bundle.
     pub previous: Digest,
-    /// The bundle.
     pub bundle: BundleName,
     /// Nodes that the voter's operator has declared permanently unavailable. The quorum is computed without them
     /// ([`quorum_without`]).
@@ -54,12 +52,9 @@ pub struct BundleVote {
     pub round: u64,
 }
 
-/// A node's veto of a bundle.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BundleVeto {
-    /// The node's cluster.
     pub cluster: ClusterId,
-    /// The bundle.
     pub bundle: BundleName,
     /// Digest of the client's intent that asked for it.
     pub intent: Digest,
@@ -106,7 +101,6 @@ impl BundleVote {
         Self::open(BUNDLE_VOTE_TYPE, message, roster)
     }
 
-    /// The round of this statement.
     pub fn in_round(&self) -> rounds::Round {
         rounds::Round { number: self.round, bundle: self.bundle }
     }

@@ -37,9 +37,7 @@ pub const IN_FORCE_MAX: usize = 64;
 /// A node's announcement that it freezes a key or the whole cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Freeze {
-    /// The node's cluster.
     pub cluster: ClusterId,
-    /// The scope of the freeze.
     pub scope: Scope,
     /// The ID that the node chose for the freeze.
     pub id: FreezeId,
@@ -52,7 +50,6 @@ pub struct Freeze {
 /// A node's vote to lift freezes. The votes of a majority must be byte-identical.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unfreeze {
-    /// The nodes' cluster.
     pub cluster: ClusterId,
     /// Digest of the client's intent that asked for it.
     pub intent: Digest,

@@ -21,12 +21,10 @@ pub const ACCEPTANCE_TYPE: &str = "application/vnd.tally.acceptance.v1+protobuf"
 /// restarts this often in that time.
 pub const STARTS_MAX: usize = 16;
 
-/// One start of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Start {
     /// How many times the node had started.
     pub incarnation: Incarnation,
-    /// Digest of the boot key's encoding.
     pub boot_key_digest: Digest,
 }
 
@@ -36,7 +34,6 @@ impl Start {
         Self::from_boot_key(cert.incarnation, &cert.boot_key)
     }
 
-    /// The start with this boot key.
     pub fn from_boot_key(incarnation: Incarnation, boot_key: &VerifyingKey) -> Self {
         Self { incarnation, boot_key_digest: Digest::of(boot_key.to_string().as_bytes()) }
     }
@@ -46,7 +43,6 @@ impl Start {
 /// signs this and attaches it. A peer can later send it back as proof of what the node's log contained.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LastLogEntry {
-    /// Its index in the log.
     pub index: u64,
     /// Its Merkle leaf hash.
     pub hash: Digest,
@@ -55,7 +51,6 @@ pub struct LastLogEntry {
 /// An operator's acceptance of the current state of a node that was restored from an older copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Acceptance {
-    /// The restored node.
     pub node: NodeName,
     /// The number of the restored node's audit log entries that the operator's node had seen.
     pub entries_seen: u64,
@@ -87,7 +82,6 @@ impl LastLogEntry {
         LastLogEntryBody { index: self.index, hash: self.hash.0.to_vec() }.encode_to_vec()
     }
 
-    /// Signs the message with the node's boot key.
     pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> SignedMessage {
         SignedMessage::sign(LAST_ENTRY_TYPE, self.to_bytes(), boot_key, boot_cert)
     }

@@ -112,7 +112,6 @@ impl Account {
         !self.0.starts_with(NON_IBAN_PREFIX)
     }
 
-    /// The account as text.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -193,7 +192,6 @@ impl Agent {
         }
     }
 
-    /// The bank as text.
     pub fn as_str(&self) -> &str {
         &self.0
     }

@@ -25,7 +25,6 @@ pub struct Allowance {
     pub expires_at: Option<u64>,
 }
 
-/// The cap on an allowance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AllowanceCap {
     /// This amount. Zero revokes the allowance.
@@ -40,7 +39,6 @@ pub enum AllowanceCap {
 pub enum Authorization {
     /// The authorization transfers ERC-20 tokens.
     Transfer {
-        /// The movement.
         movement: Movement,
         /// The time after which it can be submitted, in Unix seconds. `None` means immediately.
         after: Option<u64>,
@@ -66,7 +64,6 @@ pub struct TypedDataFacts {
     pub contract: String,
     /// The domain's salt, `0x` and 64 hex digits; empty where it has none.
     pub salt: String,
-    /// Type of the message.
     pub primary_type: String,
     /// The allowances that it grants, if its type is known to grant any.
     pub allowances: Vec<Allowance>,

@@ -16,7 +16,6 @@ pub enum BatchKind {
     Disperse,
     /// Safe's `MultiSend` or `MultiSendCallOnly`.
     MultiSend,
-    /// A Safe.
     Safe,
     /// An ERC-4337 account with `execute` and `executeBatch`.
     Account,
@@ -25,7 +24,6 @@ pub enum BatchKind {
 }
 
 impl BatchKind {
-    /// Every kind.
     pub const ALL: [Self; 5] = [Self::Disperse, Self::MultiSend, Self::Safe, Self::Account, Self::Paymaster];
 
     /// The name in `contracts.toml`.
@@ -40,7 +38,6 @@ impl BatchKind {
     }
 }
 
-/// A contract that a batch relies on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BatchContract {
     /// What the contract must be.

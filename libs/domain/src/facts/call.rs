@@ -42,7 +42,6 @@ pub struct UndecodedCall {
 pub struct EvmCall {
     /// The sender's transaction counter. It is 0 for a call that a contract makes.
     pub nonce: u64,
-    /// The length of the call data.
     pub data_bytes: usize,
     /// The Keccak-256 of the call data.
     pub data_hash: [u8; 32],

@@ -13,7 +13,6 @@ pub struct PaymentFacts {
     pub created: String,
     /// Name of the party that sends it; empty if the file has none.
     pub initiator: String,
-    /// The one currency of every amount.
     pub currency: Currency,
     /// All amounts together, in the currency's minor unit; the control sum where the file has one.
     pub total: Amount,
@@ -31,7 +30,6 @@ impl PaymentFacts {
 /// Transfers from one account on one day.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PaymentBlock {
-    /// The sender's id of the block.
     pub id: String,
     /// Name of the party that pays; empty if the file has none.
     pub debtor_name: String,
@@ -45,7 +43,6 @@ pub struct PaymentBlock {
     pub transfers: Vec<CreditTransfer>,
 }
 
-/// One transfer to one account.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreditTransfer {
     /// The sender's id, which the creditor sees.

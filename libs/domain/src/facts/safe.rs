@@ -24,7 +24,6 @@ pub struct SafeRefund {
     pub receiver: Option<String>,
 }
 
-/// One call that a Safe makes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SafeCall {
     /// The account that is called; `0x` and 40 lower-case hex digits.

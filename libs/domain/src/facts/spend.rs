@@ -41,7 +41,6 @@ pub struct SpendFacts {
     pub terms: SpendTerms,
 }
 
-/// One payment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Payout {
     /// [`TRANSFER`], [`CREATE_ACCOUNT`], [`CREATE_NONCE_ACCOUNT`] or [`CLOSE_ACCOUNT`].
@@ -154,7 +153,6 @@ pub enum Expiry {
     At(UnixMillis),
 }
 
-/// A durable nonce of Solana.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DurableNonce {
     /// The account that holds it.
@@ -165,7 +163,6 @@ pub struct DurableNonce {
 }
 
 impl SpendFacts {
-    /// The durable nonce, if the transaction has one.
     pub fn nonce(&self) -> Option<&DurableNonce> {
         match &self.terms {
             SpendTerms::Solana { nonce, .. } => nonce.as_ref(),
@@ -208,7 +205,6 @@ pub struct AddressProof {
     pub network: ExactNetwork,
     /// The address. A BIP-137 signature is valid for all three addresses of its key, and they are all listed.
     pub address: String,
-    /// The message.
     pub message: MessageFacts,
     /// Whether it is signed as BIP-137. Many services accept that form as a login, so it needs a rule of its own.
     pub is_bip137: bool,

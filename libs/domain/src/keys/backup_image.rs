@@ -40,7 +40,6 @@ impl KeyImage {
         Some(keys)
     }
 
-    /// The copy of one of its keys.
     pub fn wrapped_copy(&self, key: HomeKey) -> Option<&KeyCopy> {
         self.copies.iter().find(|copy| copy.object == key.object())
     }

@@ -58,7 +58,6 @@ pub enum HomeKey {
     Kek(KekId),
     /// Another key of a token domain.
     Vault(VaultKey),
-    /// A signing key.
     Signing(ObjectId, ExactHsmScheme),
 }
 

@@ -42,19 +42,15 @@ impl fmt::Display for KekNumber {
 /// One version of a KEK. Each version is a separate key in the home node's HSM.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KekVersion {
-    /// Its number.
     pub number: KekNumber,
     /// The key's ID in the HSM.
     pub id: KekId,
     /// The key check value, which shows whether an HSM holds the same key.
     pub check_value: KeyCheckValue,
-    /// Its state.
     pub state: KekState,
-    /// The creation time.
     pub created_at: UnixMillis,
 }
 
-/// State of a KEK's version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KekState {
     /// The version can be used. The newest enabled version is the default for wrapping.
@@ -75,11 +71,8 @@ pub enum KekState {
 /// A lifecycle event of a KEK version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KekEvent {
-    /// It was disabled.
     Disabled,
-    /// It was enabled again.
     Enabled,
-    /// Its destruction was scheduled.
     DestructionScheduled {
         /// The earliest time of the destruction.
         at: UnixMillis,
@@ -160,10 +153,8 @@ impl KekEvent {
 pub enum KekSpec {
     /// Make a KEK in the HSM of a node.
     Create {
-        /// The node.
         home: NodeName,
     },
-    /// Change an existing KEK.
     Change(KekChange),
 }
 

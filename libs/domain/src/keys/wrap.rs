@@ -63,7 +63,6 @@ impl WrapKind {
 pub struct WrapSpec {
     /// The encryption context that the wrapped data is bound to. Unwrapping needs the same.
     pub context: EncryptionContext,
-    /// The call.
     pub call: WrapCall,
 }
 
@@ -170,7 +169,6 @@ impl WrapSpec {
 /// The facts about a call to a KEK that policy rules can read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WrapFacts<'a> {
-    /// The kind of call.
     pub kind: WrapKind,
     /// The encryption context that the data is bound to.
     pub context: &'a EncryptionContext,

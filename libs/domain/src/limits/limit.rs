@@ -38,9 +38,7 @@ pub struct Charge {
 /// A limit bucket with its limit's name and the field values that select it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NamedBucket {
-    /// The bucket's ID.
     pub bucket: BucketId,
-    /// The limit.
     pub limit: LimitId,
     /// The fields of `limits.toml` that the limit counts separately by, with their values, in the order of the limit's
     /// `by`.

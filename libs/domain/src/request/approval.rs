@@ -32,21 +32,15 @@ pub enum Verdict {
 /// The content of an approval, which the approver signs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Approval {
-    /// Cluster of the request.
     pub cluster: ClusterId,
-    /// Tenant of the request.
     pub tenant: Tenant,
-    /// The request.
     pub request_id: RequestId,
-    /// Digest of the client's intent.
     pub intent_digest: Digest,
     /// Digest of the summary that the approver was shown (S-2.2 step 14).
     pub summary_digest: Digest,
     /// Digest of the bundle under which the summary was made.
     pub bundle: Digest,
-    /// Approved or rejected.
     pub verdict: Verdict,
-    /// The approver.
     pub approver: ApproverName,
     /// The time from which the approval is no longer valid.
     pub expires_at: UnixMillis,
@@ -55,7 +49,6 @@ pub struct Approval {
 /// Why bytes are not an approval.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BadApproval {
-    /// Not canonical protobuf of known, valid fields.
     #[error("the approval is not canonical protobuf of known, valid fields")]
     NotCanonical,
     /// The signature is not by one of the approver's keys.
@@ -100,7 +93,6 @@ impl Approval {
         ApprovalBody::decode(envelope.payload.as_slice()).map(|body| body.reason).unwrap_or_default()
     }
 
-    /// Signs the approval.
     pub fn sign(&self, key: &SigningKey) -> Envelope {
         key.seal(APPROVAL_TYPE, self.to_bytes())
     }
@@ -180,7 +172,6 @@ impl Verdict {
         }
     }
 
-    /// The verdict of a number.
     pub fn from_number(number: u32) -> Option<Self> {
         match number {
             1 => Some(Self::Approve),

@@ -20,9 +20,7 @@ pub const OBJECTION_MAX_BYTES: usize = 4 * 1024;
 /// The state of a request at other nodes, as received in state sync.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InheritedRequest {
-    /// The tenant of the request.
     pub tenant: Tenant,
-    /// The request ID.
     pub request: RequestId,
     /// The only intent that may use the request ID. `None` bars all intents, for example when sync sources disagree.
     pub intent: Option<Digest>,
@@ -39,7 +37,6 @@ pub struct InheritedRequest {
 pub struct RejectionOrCancellation {
     /// The approver, or `None` for a cancellation.
     pub rejected_by: Option<ApproverName>,
-    /// Encoded envelope.
     pub envelope: Vec<u8>,
 }
 
@@ -100,7 +97,6 @@ impl InheritedRequest {
         self.completed || !self.attempts.is_empty()
     }
 
-    /// Canonical bytes.
     pub fn to_bytes(&self) -> Vec<u8> {
         let attempt = |(attempt, signers): &(Attempt, Vec<NodeName>)| AttemptBody {
             attempt: attempt.0,

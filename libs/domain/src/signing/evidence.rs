@@ -15,24 +15,11 @@ use crate::signing::vote::{VOTE_TYPE, VoteBody};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Contradiction {
     /// Two intents under one request id.
-    Request {
-        /// The request.
-        request: RequestId,
-    },
+    Request { request: RequestId },
     /// Two votes for one attempt.
-    Attempt {
-        /// The request.
-        request: RequestId,
-        /// Number of the attempt.
-        attempt: Attempt,
-    },
+    Attempt { request: RequestId, attempt: Attempt },
     /// Two claimants reserved the same unit of a limit bucket within one horizon.
-    Bucket {
-        /// The limit bucket.
-        bucket: BucketId,
-        /// The requests.
-        requests: [RequestId; 2],
-    },
+    Bucket { bucket: BucketId, requests: [RequestId; 2] },
 }
 
 /// Returns the contradiction between two votes, if any, in whichever order they were cast.
@@ -73,10 +60,8 @@ pub fn overlapping_bucket(a: &VoteBody, b: &VoteBody) -> Option<BucketId> {
 /// Why two votes do not prove equivocation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BadEvidence {
-    /// A vote is not valid.
     #[error("a vote is not valid: {0}")]
     Vote(#[from] BadSignedMessage),
-    /// The votes are of two nodes.
     #[error("the votes were signed by different nodes")]
     TwoVoters,
     /// A correct voter could have cast both votes.

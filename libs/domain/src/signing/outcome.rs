@@ -48,16 +48,12 @@ impl Progress {
 /// A client's report on a request of its tenant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Outcome {
-    /// Cluster of the request.
     pub cluster: ClusterId,
-    /// Tenant of the request.
     pub tenant: Tenant,
     /// The reporting client. It may differ from the requesting client, because another one may have submitted the
     /// payment.
     pub client: ClientId,
-    /// The request.
     pub request_id: RequestId,
-    /// Digest of its intent.
     pub intent_digest: Digest,
     /// The settlement status.
     pub progress: Progress,
@@ -88,7 +84,6 @@ impl Outcome {
         .encode_to_vec()
     }
 
-    /// Signs it.
     pub fn sign(&self, key: &SigningKey) -> Envelope {
         key.seal(OUTCOME_TYPE, self.to_bytes())
     }

@@ -9,7 +9,6 @@ use tally_domain::{ExactHsmScheme, HsmPublicKey};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct OneTimeKeyId(pub [u8; 32]);
 
-/// The public half of a one-time key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OneTimePublicKey {
     /// The ID of the private half.
@@ -37,7 +36,6 @@ pub trait ImportHsm {
     /// key of this scheme.
     fn create_one_time_key(&self, id: OneTimeKeyId, scheme: ExactHsmScheme) -> Pending<Result<(), HsmError>>;
 
-    /// Lists all one-time keys.
     fn one_time_keys(&self) -> Pending<Result<Vec<OneTimePublicKey>, HsmError>>;
 
     /// Destroys a one-time key. Succeeds if the key is not there.

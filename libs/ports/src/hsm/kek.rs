@@ -16,7 +16,6 @@ pub struct GeneratedKek {
 /// Encryption parameters: the KEK, and the AAD to bind the ciphertext to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SealParams {
-    /// The KEK.
     pub kek: KekId,
     /// Additional authenticated data.
     pub aad: Vec<u8>,
@@ -24,7 +23,6 @@ pub struct SealParams {
 
 /// A new data key, both in plaintext and encrypted under a KEK.
 pub struct DataKey {
-    /// The key.
     pub plaintext: SecretBytes,
     /// The encrypted key.
     pub sealed: Vec<u8>,

@@ -34,7 +34,6 @@ pub struct PlainRow {
 /// A card number encrypted with AES-256-GCM.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RowCiphertext {
-    /// The IV.
     pub iv: [u8; 12],
     /// Ciphertext and tag.
     pub ciphertext: Vec<u8>,

@@ -11,7 +11,6 @@ use tally_domain::time::UnixMillis;
 /// Maximum number of ended requests that are retained per tenant for review.
 pub const EXPIRED_RETAINED_MAX: u32 = 1_000;
 
-/// One write about approvals.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ApprovalWrite {
     /// Marks a request as pending approval. Its ID must be reserved. Repeating the write replaces the summary and the
@@ -23,9 +22,7 @@ pub enum ApprovalWrite {
     /// Ends a pending request that has been expired for longer than the tolerated clock skew. It is retained among its
     /// tenant's ended requests, up to [`EXPIRED_RETAINED_MAX`].
     End {
-        /// The tenant of the request.
         tenant: Tenant,
-        /// The request ID.
         request: RequestId,
         /// The time of this write. The store treats a request as ended if its last write follows its expiry by that
         /// margin.
@@ -36,20 +33,13 @@ pub enum ApprovalWrite {
     Cancel(CancellationRow),
     /// A precondition that writes nothing. The write batch fails with [`super::Conflict::Rejected`] or
     /// [`super::Conflict::Cancelled`] if the request was rejected or cancelled.
-    NotRejected {
-        /// The tenant of the request.
-        tenant: Tenant,
-        /// The request ID.
-        request: RequestId,
-    },
+    NotRejected { tenant: Tenant, request: RequestId },
 }
 
 /// A request that is pending approval, or that an approver has rejected and that has not expired yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PendingApprovalRow {
-    /// The tenant of the request.
     pub tenant: Tenant,
-    /// The request ID.
     pub request: RequestId,
     /// Encoded envelope of the client's intent.
     pub intent: Vec<u8>,
@@ -69,15 +59,10 @@ pub struct PendingApprovalRow {
 /// An approver's verdict on a request. This node verified its signature on receipt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ApprovalRow {
-    /// The tenant of the request.
     pub tenant: Tenant,
-    /// The request ID.
     pub request: RequestId,
-    /// The approver.
     pub approver: ApproverName,
-    /// The verdict.
     pub verdict: Verdict,
-    /// Encoded envelope.
     pub envelope: Vec<u8>,
     /// The time at which this node stored the row.
     pub at: UnixMillis,
@@ -86,11 +71,8 @@ pub struct ApprovalRow {
 /// A client's cancellation of a request. This node verified its signature on receipt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CancellationRow {
-    /// The tenant of the request.
     pub tenant: Tenant,
-    /// The request ID.
     pub request: RequestId,
-    /// Encoded envelope.
     pub envelope: Vec<u8>,
     /// The time at which this node stored the row.
     pub at: UnixMillis,

@@ -29,9 +29,7 @@ pub enum ArchiveWrite {
     /// Replaces a request's rows with a tombstone. Has no effect unless [`tombstone_for`] allows it at this moment.
     /// Fails with [`super::Conflict::Backwards`] if the cutoff is beyond the marked segments.
     Shrink {
-        /// The tenant of the request.
         tenant: Tenant,
-        /// The request ID.
         request: RequestId,
         /// Which requests are old enough.
         cutoff: Cutoff,

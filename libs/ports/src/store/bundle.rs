@@ -7,23 +7,19 @@ use tally_domain::digest::Digest;
 use tally_domain::ids::NodeName;
 use tally_domain::time::UnixMillis;
 
-/// One write about bundles.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BundleWrite {
     /// Records the configured bundle at startup. Fails with [`super::Conflict::OtherBundle`] if a different signed
     /// bundle is already active.
     Begin {
-        /// The bundle.
         bundle: BundleName,
         /// Encoded signed bundle. None for a directory of rules, which any other directory may replace.
         envelope: Option<Vec<u8>>,
-        /// The time of the write.
         at: UnixMillis,
     },
     /// Stores a proposed bundle. Has no effect if it is already known. Fails with [`super::Conflict::BundleForked`] if
     /// a different bundle has the same version.
     Propose {
-        /// The bundle.
         bundle: BundleName,
         /// The digest of the preceding bundle.
         previous: Digest,
@@ -43,7 +39,6 @@ pub enum BundleWrite {
     Vote {
         /// The digest of the preceding bundle.
         previous: Digest,
-        /// The bundle.
         bundle: BundleName,
         /// The encoded signed vote.
         message: Vec<u8>,
@@ -55,20 +50,14 @@ pub enum BundleWrite {
     Round {
         /// The digest of the preceding bundle.
         previous: Digest,
-        /// The answer.
         row: RoundRow,
     },
     /// Forgets a proposal, to make room for another with the same version. Fails with [`super::Conflict::Backwards`]
     /// unless the version is above the active bundle's.
-    Discard {
-        /// The proposal's version.
-        version: u64,
-    },
+    Discard { version: u64 },
     /// Stores any node's veto, even of a bundle that this node has not seen. Only each node's first veto is retained.
     Veto {
-        /// The bundle.
         bundle: BundleName,
-        /// The node.
         vetoed_by: NodeName,
         /// The encoded signed veto.
         message: Vec<u8>,
@@ -78,7 +67,6 @@ pub enum BundleWrite {
     /// Activates a bundle that a quorum has voted for. Fails with [`super::Conflict::OtherBundle`] if `previous` is not
     /// active, or [`super::Conflict::Backwards`] if the version does not increase.
     Activate {
-        /// The bundle.
         bundle: BundleName,
         /// The digest of the preceding bundle.
         previous: Digest,
@@ -100,7 +88,6 @@ pub enum BundleWrite {
 /// A bundle as one node knows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BundleRow {
-    /// The bundle.
     pub bundle: BundleName,
     /// Digest of the bundle before it; none for the first.
     pub previous: Option<Digest>,
@@ -119,9 +106,7 @@ pub struct BundleRow {
 /// The latest round in which this node was ready for a bundle, or has voted for it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RoundRow {
-    /// The kind of vote.
     pub kind: VoteKind,
-    /// The round.
     pub round: Round,
     /// The encoded proof on which the node has voted; none if the row only says that it was ready.
     pub proof: Option<Vec<u8>>,
@@ -130,9 +115,7 @@ pub struct RoundRow {
 /// A veto as one node knows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VetoRow {
-    /// The vetoed bundle.
     pub bundle: BundleName,
-    /// The node that vetoed it.
     pub vetoed_by: NodeName,
     /// The encoded signed veto.
     pub message: Vec<u8>,

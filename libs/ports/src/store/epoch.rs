@@ -3,7 +3,6 @@
 use tally_domain::key::KeyRecord;
 use tally_domain::{Epoch, RequestId, UnixMillis};
 
-/// One write about an epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum EpochWrite {
     /// Stores a new share beside the active one. It replaces any share of the same epoch that this node has not voted
@@ -15,7 +14,6 @@ pub enum EpochWrite {
         request: RequestId,
         /// When that request expires.
         expires_at: UnixMillis,
-        /// The encrypted share.
         sealed_share: Vec<u8>,
     },
     /// Stores this node's single vote for the epoch. Fails with [`super::Conflict::EpochTaken`] after a vote for a
@@ -33,7 +31,6 @@ pub enum EpochWrite {
         key_certificate: Vec<u8>,
         /// Encoded [`tally_domain::key::epoch::EpochCertificate`].
         certificate: Vec<u8>,
-        /// The time of the switch.
         at: UnixMillis,
     },
     /// Overwrites a prepared share, unless this node has voted for it.
@@ -41,18 +38,13 @@ pub enum EpochWrite {
     /// Records that the sealing key of a discarded or replaced epoch is gone from the HSM.
     Erased,
     /// This node has copied the request ids that the holders of a replaced epoch know.
-    IdsCopied {
-        /// The time of the copy.
-        at: UnixMillis,
-    },
+    IdsCopied { at: UnixMillis },
 }
 
 /// One epoch as one node knows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EpochRow {
-    /// Its record.
     pub record: KeyRecord,
-    /// Its lifecycle state.
     pub state: EpochState,
 }
 
@@ -65,7 +57,6 @@ pub enum EpochState {
         request: RequestId,
         /// When that request expires.
         expires_at: UnixMillis,
-        /// The encrypted share.
         sealed_share: Vec<u8>,
     },
     /// This node has voted, so a quorum certificate may exist elsewhere. The share is retained until this epoch or a

@@ -24,22 +24,18 @@ pub enum Conflict {
     /// Another vote was given for the attempt.
     #[error("this node has already cast a different vote for this signing attempt")]
     Voted,
-    /// The presignature was already used for a vote.
     #[error("the presignature was already used for a vote")]
     Spent,
     /// No vote was given for the attempt.
     #[error("this node has not voted for this signing attempt")]
     NotVoted,
-    /// A partial signature was released.
     #[error("a partial signature was released for this signing attempt")]
     Released,
-    /// The attempt was abandoned.
     #[error("the signing attempt was abandoned")]
     Abandoned,
     /// The request has another result.
     #[error("a different result is already stored for the request")]
     Completed,
-    /// The name is taken.
     #[error("the key name is taken")]
     KeyExists,
     /// The key does not exist, or has a different record.
@@ -60,7 +56,6 @@ pub enum Conflict {
     /// This version does not continue the KEK's sequence of versions.
     #[error("the KEK version is not the next in sequence, or reuses another version's key")]
     KekVersion,
-    /// The KEK's version is in another state.
     #[error("the KEK's version is in another state than this write expects; check `tally wrap show`")]
     KekState,
     /// A freeze in force covers the key.
@@ -69,19 +64,16 @@ pub enum Conflict {
     /// An approver has rejected the request.
     #[error("approver {0} has rejected the request")]
     Rejected(ApproverName),
-    /// The client has cancelled the request.
     #[error("the client has cancelled the request")]
     Cancelled,
     /// This machine is new and has not completed state sync with enough nodes.
     #[error("this machine has not finished state sync")]
     Syncing,
-    /// Another bundle is the active one.
     #[error("another bundle is the active one, so a write made under this policy bundle no longer applies")]
     OtherBundle,
     /// Another bundle has that number.
     #[error("another bundle has that version")]
     BundleForked,
-    /// The bundle has been vetoed.
     #[error("the bundle has been vetoed")]
     BundleVetoed,
     /// A monotonic counter would decrease.
@@ -92,12 +84,7 @@ pub enum Conflict {
     Backwards,
     /// The reservation conflicts with another one, or with this node's record of the limit bucket.
     #[error("the reservation in limit bucket {} failed: {cause}", .bucket.0)]
-    Reservation {
-        /// The limit bucket.
-        bucket: BucketId,
-        /// The reason.
-        cause: ReservationConflict,
-    },
+    Reservation { bucket: BucketId, cause: ReservationConflict },
 }
 
 /// Why the store did not commit a write batch.

@@ -7,14 +7,11 @@ use tally_domain::freeze::{FreezeName, Scope};
 use tally_domain::ids::KeyName;
 use tally_domain::time::UnixMillis;
 
-/// One write about freezes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FreezeWrite {
     /// A freeze, made by this or another node. A freeze that is known already, in force or lifted, does not change.
     Put {
-        /// The freeze.
         name: FreezeName,
-        /// The scope of the freeze.
         scope: Scope,
         /// The encoded signed message of the node that imposed it.
         message: Vec<u8>,
@@ -26,7 +23,6 @@ pub enum FreezeWrite {
         /// Digest of the unfreeze intent. If the write is repeated for the same intent, the first quorum certificate is
         /// retained.
         intent: Digest,
-        /// The freezes.
         lifts: BTreeSet<FreezeName>,
         /// The encoded quorum certificate.
         certificate: Vec<u8>,
@@ -35,27 +31,19 @@ pub enum FreezeWrite {
     },
     /// A precondition that writes nothing. The write batch fails with [`super::Conflict::Frozen`] if an active freeze
     /// covers the key. Retirement acts as a permanent freeze, and fails it with [`super::Conflict::Retired`].
-    NotFrozen {
-        /// The key.
-        key: KeyName,
-    },
+    NotFrozen { key: KeyName },
 }
 
 /// A freeze as one node knows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FreezeRow {
-    /// The freeze.
     pub name: FreezeName,
-    /// Its state.
     pub state: FreezeState,
 }
 
-/// State of a freeze at one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FreezeState {
-    /// It is in force.
     InForce {
-        /// The scope of the freeze.
         scope: Scope,
         /// The encoded signed message of the node that imposed it.
         message: Vec<u8>,

@@ -22,7 +22,6 @@ pub const PAGE_ROWS: u32 = 1024;
 /// last backup. It is under 1% of the key's usage limit, and covers half an hour at 10,000 cards per second.
 pub const RESTORE_SEAL_COUNT_MARGIN: u64 = 1 << 24;
 
-/// A write about backups.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BackupWrite {
     /// Stores the backup copy of a new key until the key is destroyed.
@@ -32,7 +31,6 @@ pub enum BackupWrite {
     Maintain(KeyName),
     /// Records files that were written to the backup directory.
     Saved {
-        /// The key.
         name: KeyName,
         /// Files of pages, by number.
         pages: Vec<(u32, SavedFile)>,
@@ -41,7 +39,6 @@ pub enum BackupWrite {
     },
     /// Marks the key's backup file, and the files of the listed pages, as needing to be written again.
     Lost {
-        /// The key.
         name: KeyName,
         /// Numbers of pages.
         pages: Vec<u32>,
@@ -52,7 +49,6 @@ pub enum BackupWrite {
     Verified(Vec<[u8; 16]>),
     /// Begins to restore a key whose record the store has: writes its versions, and removes the cards of an older state.
     Restore {
-        /// The key.
         name: KeyName,
         /// Digest of the file that it comes from.
         file: Digest,
@@ -65,7 +61,6 @@ pub enum BackupWrite {
     },
     /// Restores the rows of a page that the domain lacks. Higher pages must come first.
     RestorePage(KeyName, PageImage),
-    /// The key is restored.
     Restored(KeyName),
 }
 
@@ -78,7 +73,6 @@ impl From<BackupWrite> for Write {
 /// A file in the backup directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SavedFile {
-    /// Its digest.
     pub digest: Digest,
     /// The count of changes that it includes.
     pub changes: u64,
@@ -87,7 +81,6 @@ pub struct SavedFile {
 /// A key whose secrets are, or were, in this machine's HSM.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TrackedKey {
-    /// Its name.
     pub name: KeyName,
     /// Digest of its last file.
     pub file: Option<Digest>,
@@ -109,17 +102,14 @@ pub struct UnsavedChanges {
 /// A key that came from a backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RestoreRow {
-    /// Its name.
     pub name: KeyName,
     /// Digest of the file that it came from.
     pub file: Digest,
     /// The time of the newest manifest of a former machine that the restore has read.
     pub newest_manifest_at: UnixMillis,
-    /// Whether the restore is complete.
     pub done: bool,
 }
 
-/// Reads for backups.
 pub trait HsmBackupStore: Send + Sync {
     /// The keys that are tracked, and the KEKs and domains that are not yet, by name.
     ///

@@ -12,31 +12,24 @@ pub enum KekWrite {
     /// Stores a version that the HSM has created. Fails with [`super::Conflict::KekVersion`] if its number is not the
     /// next one, or another version has the same key.
     Put {
-        /// The KEK.
         kek: KeyName,
-        /// The version.
         version: KekVersion,
         /// Its key wrapped under the transfer key, if the node has two HSMs.
         wrapped_for_standby: Option<Vec<u8>>,
     },
     /// Changes a version's state. Fails with [`super::Conflict::KekState`] unless it is in the state `from`.
     Change {
-        /// The KEK.
         kek: KeyName,
-        /// The version number.
         number: KekNumber,
         /// Its present state.
         from: KekState,
         /// Its next state.
         to: KekState,
-        /// The time of the change.
         at: UnixMillis,
     },
     /// Records a use of a version. Fails with [`super::Conflict::KekState`] unless it is enabled.
     Use {
-        /// The KEK.
         kek: KeyName,
-        /// The version number.
         number: KekNumber,
         /// Whether it wrapped something, which the store counts.
         wrapped: bool,
@@ -46,9 +39,7 @@ pub enum KekWrite {
 /// A KEK version as stored at its home node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KekVersionRow {
-    /// The KEK.
     pub kek: KeyName,
-    /// The version.
     pub version: KekVersion,
     /// Its key wrapped under the transfer key, if the node has two HSMs.
     pub wrapped_for_standby: Option<Vec<u8>>,

@@ -13,7 +13,6 @@ use tally_domain::time::UnixMillis;
 /// The delivery position of an event sink.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SinkRow {
-    /// The sink.
     pub name: SinkName,
     /// The audit log entry of the first event that it has not acknowledged.
     pub entry_index: u64,
@@ -28,13 +27,9 @@ pub struct SinkRow {
 /// The intent that a request ID was reserved for, and the audit log position of that write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestOrigin {
-    /// Digest of its intent.
     pub intent_digest: Digest,
-    /// Its client.
     pub client: ClientId,
-    /// Its key.
     pub key: KeyName,
-    /// Its action.
     pub action: Action,
     /// The first audit log entry of the write batch that reserved the ID. `None` if that was before store schema 23.
     pub first_entry: Option<u64>,
@@ -55,7 +50,6 @@ pub trait Outbox: super::Evidence + Send + Sync {
     /// The intent that a request ID was reserved for.
     fn origin(&self, tenant: &Tenant, request: &RequestId) -> Result<Option<RequestOrigin>, StoreError>;
 
-    /// A request's result.
     fn result(&self, tenant: &Tenant, request: &RequestId) -> Result<Option<Vec<u8>>, StoreError>;
 
     /// The scope of a freeze, even after it is lifted. `None` if this node received the unfreeze first.

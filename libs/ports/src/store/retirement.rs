@@ -28,7 +28,6 @@ pub enum RetirementWrite {
 /// One node's record of a key's retirement or destruction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RetirementRow {
-    /// The key.
     pub key: KeyName,
     /// This node's progress.
     pub state: RetirementState,

@@ -21,28 +21,19 @@ pub struct Committed {
 /// Names an attempt at a request. A node has one vote for it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct AttemptId {
-    /// Tenant of the request.
     pub tenant: Tenant,
-    /// The request.
     pub request: RequestId,
-    /// The attempt number.
     pub attempt: Attempt,
 }
 
 /// The request and intent that an id is reserved for; see [`super::Write::ReserveId`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReserveId {
-    /// The tenant of the request.
     pub tenant: Tenant,
-    /// The request ID.
     pub request: RequestId,
-    /// Digest of the intent.
     pub intent_digest: Digest,
-    /// The client that asked.
     pub client: ClientId,
-    /// Name of the key in the intent.
     pub key: KeyName,
-    /// The action in the intent.
     pub action: Action,
     /// When it was first seen here.
     pub at: UnixMillis,
@@ -76,7 +67,6 @@ impl ReserveId {
 pub struct RequestRow {
     /// The intent that its ID is reserved for.
     pub reserved_id: ReserveId,
-    /// Its state.
     pub state: RequestState,
     /// The time of the last change.
     pub updated_at: UnixMillis,
@@ -94,7 +84,6 @@ impl RequestRow {
     }
 }
 
-/// State of a request at one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RequestState {
     /// The request ID is reserved, and there is no result yet.
@@ -108,7 +97,6 @@ pub enum RequestState {
 /// An attempt as one node knows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AttemptRow {
-    /// The attempt number.
     pub attempt: Attempt,
     /// Encoded vote body, if this node voted.
     pub vote_body: Option<Vec<u8>>,
@@ -177,11 +165,9 @@ pub struct HsmKeyRow {
 /// A ban as one node recorded it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BanRow {
-    /// The name of the threshold key.
     pub key: KeyName,
     /// The epoch of the key's shares.
     pub epoch: Epoch,
-    /// The peer.
     pub peer: NodeName,
     /// The check that failed.
     pub check: String,
@@ -192,7 +178,6 @@ pub struct BanRow {
 pub struct PendingCheck {
     /// Session id.
     pub session: Digest,
-    /// The name of the threshold key.
     pub key: KeyName,
     /// The epoch of the key's shares.
     pub epoch: Epoch,
@@ -208,7 +193,6 @@ pub const INTERRUPTIONS_MAX: u32 = 16;
 /// Checks of one peer's messages that were interrupted by a crash of the node or of the check itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InterruptedCheck {
-    /// The name of the threshold key.
     pub key: KeyName,
     /// The peer whose messages were checked.
     pub peer: NodeName,
@@ -225,11 +209,9 @@ pub struct PeerHead {
     pub size: u64,
     /// The Merkle root of those entries.
     pub root: Digest,
-    /// Whether the peer is fenced.
     pub fenced: bool,
 }
 
-/// The last checkpoint.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CheckpointRow {
     /// The number of audit log entries covered.

@@ -42,11 +42,9 @@ pub enum Edit<'a> {
     ReplaceIntent(&'a ReserveId),
     /// Set or clear the reason for which a request is refused.
     SetRefusal {
-        /// The request.
         request: RequestRef<'a>,
         /// The reason code.
         reason: Option<&'a str>,
-        /// The time of the change.
         at: UnixMillis,
     },
     /// Delete a request's pending-approval row, if there is one. Approvers' verdicts are retained.
@@ -71,7 +69,6 @@ pub enum Edit<'a> {
     DeleteEpoch(&'a KeyName, Epoch),
 }
 
-/// Names a request.
 pub type RequestRef<'a> = (&'a Tenant, &'a RequestId);
 
 type Edits<'a> = Result<Vec<Edit<'a>>, StoreError>;

@@ -9,7 +9,6 @@ use tally_domain::inherited::InheritedRequest;
 use tally_domain::reservation::VotedReservation;
 use tally_domain::{Action, BucketId, Digest, KeyName, NodeName, RequestId, Tenant, UnixMillis};
 
-/// One state sync write at a new machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StateSyncWrite {
     /// Starts state sync. Repeating the write has no effect.
@@ -35,14 +34,7 @@ pub enum StateSyncWrite {
     /// Stores a certified HSM key. This is not a vote, so it is allowed during state sync and regardless of the names
     /// that sync sources reported. Fails with [`super::Conflict::KeyExists`] if the name has a different record at this
     /// node.
-    AdoptHsmKey {
-        /// The name of the key.
-        name: KeyName,
-        /// The key.
-        row: HsmKeyRow,
-        /// The time of the write.
-        at: UnixMillis,
-    },
+    AdoptHsmKey { name: KeyName, row: HsmKeyRow, at: UnixMillis },
     /// Ends state sync, so that the machine can vote. Fails with [`super::Conflict::Syncing`] unless enough sync
     /// sources have sent everything.
     Finish,
@@ -57,10 +49,8 @@ pub struct StateSyncRow {
     pub finished: bool,
 }
 
-/// The progress of one sync source.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SyncSourceRow {
-    /// The node.
     pub sync_source: NodeName,
     /// The cursor of its next page, in its own encoding. `None` once it has sent everything.
     pub next_cursor: Option<Vec<u8>>,
@@ -89,9 +79,7 @@ impl SyncSourceRow {
 /// A key name as one sync source reported it, unverified.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SyncedKeyName {
-    /// The name.
     pub name: KeyName,
-    /// The sync source.
     pub sync_source: NodeName,
     /// The encoded record of a threshold or HSM key. Empty if the name is disputed at the sync source.
     pub record: Vec<u8>,
@@ -104,17 +92,13 @@ pub struct SyncedKeyName {
 /// A request of this node, without its result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestIdRow {
-    /// The tenant of the request.
     pub tenant: Tenant,
-    /// The request ID.
     pub request: RequestId,
-    /// Digest of its intent.
     pub intent: Digest,
     /// Whether it has a result.
     pub completed: bool,
     /// Whether its latest outcome was a denial or error.
     pub refused: bool,
-    /// The action in its intent.
     pub action: Action,
     /// As [`super::rules::Activity::voted`].
     pub voted: bool,
@@ -123,7 +107,6 @@ pub struct RequestIdRow {
 /// The sort key of reservations across all limit buckets: claimant, bucket, request and number.
 pub type ReservationKey = (Digest, BucketId, RequestId, u32);
 
-/// Returns the sort key of a reservation.
 pub fn reservation_key(bucket: BucketId, voted: &VotedReservation) -> ReservationKey {
     (voted.claimant.exclusion_key, bucket, voted.claimant.request, voted.sequence)
 }
@@ -131,11 +114,9 @@ pub fn reservation_key(bucket: BucketId, voted: &VotedReservation) -> Reservatio
 /// A limit bucket without its reservations.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BucketRow {
-    /// The bucket's ID.
     pub bucket: BucketId,
     /// As [`tally_domain::reservation::BucketLedger::pruned_before`].
     pub pruned_before: UnixMillis,
-    /// Its name, if it has one.
     pub named: Option<NamedBucket>,
 }
 
@@ -155,7 +136,6 @@ pub trait StateSyncStore {
     fn list_request_ids(&self, after: Option<RequestRef<'_>>, limit: u32) -> Read<Vec<RequestIdRow>>;
     /// The requests received in state sync.
     fn list_inherited_requests(&self, after: Option<RequestRef<'_>>, limit: u32) -> Read<Vec<InheritedRequest>>;
-    /// The reservations in all limit buckets.
     fn list_reservations(&self, after: Option<ReservationKey>, limit: u32) -> Read<Vec<(BucketId, VotedReservation)>>;
     /// The limit buckets that have ever had a reservation.
     fn list_buckets(&self, after: Option<BucketId>, limit: u32) -> Read<Vec<BucketRow>>;

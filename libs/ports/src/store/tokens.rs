@@ -33,75 +33,44 @@ pub enum VaultWrite {
     PutDomain(NewDomain),
     /// Suspends or resumes a domain.
     SetDomainState {
-        /// The token domain.
         domain: TokenDomain,
         /// [`DomainState::Active`] or [`DomainState::Suspended`].
         state: DomainState,
-        /// Time of the write.
         at: UnixMillis,
     },
     /// Deletes a domain. The store immediately overwrites the wrapped data keys and marks the domain's keys in the HSM
     /// for destruction. The name stays reserved. [`VaultWrite::PurgeDomain`] removes the rows.
-    DeleteDomain {
-        /// The token domain.
-        domain: TokenDomain,
-        /// Time of the write.
-        at: UnixMillis,
-    },
+    DeleteDomain { domain: TokenDomain, at: UnixMillis },
     /// Removes rows of a deleted domain. Fails with [`VaultConflict::NotDeleted`] for any other domain.
     PurgeDomain {
-        /// The token domain.
         domain: TokenDomain,
         /// Maximum number of card tokens to remove.
         tokens_max: u32,
     },
     /// Inserts card tokens atomically. If any conflict, [`VaultConflict::Tokens`] lists them by position.
     PutTokens {
-        /// The token domain.
         domain: TokenDomain,
         /// The tokens, in order.
         tokens: Vec<NewToken>,
-        /// Time of the write.
         at: UnixMillis,
     },
     /// Records that a card number is revealed, and decrements its card token's remaining uses if they are limited. The
     /// token must be active, not expired, and have a use left: otherwise [`VaultConflict::Token`].
-    Use {
-        /// The token domain.
-        domain: TokenDomain,
-        /// The card token.
-        token: CardToken,
-        /// Time of the write.
-        at: UnixMillis,
-    },
+    Use { domain: TokenDomain, token: CardToken, at: UnixMillis },
     /// Replaces a card's ciphertext, after its details have changed. The token must be usable as for
     /// [`VaultWrite::Use`]. Fails with [`TokenConflict::Changed`] if the row no longer has the old key and IV, or if the
     /// new ciphertext is not under the current data key.
-    Update {
-        /// The token domain.
-        domain: TokenDomain,
-        /// The row.
-        row: ResealedCard,
-        /// Time of the write.
-        at: UnixMillis,
-    },
+    Update { domain: TokenDomain, row: ResealedCard, at: UnixMillis },
     /// Suspends or resumes a token. If it is shredded: [`VaultConflict::Token`].
     Suspend {
-        /// The token domain.
         domain: TokenDomain,
-        /// The card token.
         token: CardToken,
         /// `true` to suspend the token, `false` to resume it.
         suspended: bool,
     },
     /// Destroys card numbers by overwriting ciphertext, metadata and fingerprints. The card tokens stay reserved, and a
     /// shredded one stays shredded. Fails with [`VaultConflict::Token`] for an unknown card token.
-    Shred {
-        /// The token domain.
-        domain: TokenDomain,
-        /// The card tokens.
-        tokens: Vec<CardToken>,
-    },
+    Shred { domain: TokenDomain, tokens: Vec<CardToken> },
     /// Records that the HSM has destroyed a key that was marked for destruction. Has no effect on any other key.
     KeyDestroyed(KeyToDestroy),
     /// A write about a domain's keys.
@@ -115,7 +84,6 @@ pub enum VaultWrite {
 /// See [`VaultWrite::PutDomain`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewDomain {
-    /// Its name.
     pub domain: TokenDomain,
     /// Encoded record: the domain's specification, which never changes.
     pub record: Vec<u8>,
@@ -127,7 +95,6 @@ pub struct NewDomain {
     pub data_key: Option<(DomainKek, WrappedKey)>,
     /// The HSM object ID (`CKA_ID`) of the first blind-index key.
     pub index_key: [u8; 16],
-    /// Creation time.
     pub at: UnixMillis,
 }
 
@@ -136,7 +103,6 @@ pub struct NewDomain {
 pub struct WrappedKey {
     /// The name of the KEK, which is the domain's own.
     pub kek: KeyName,
-    /// Version of the KEK.
     pub kek_version: KekNumber,
     /// The data key, wrapped by the KEK.
     pub wrapped: Vec<u8>,
@@ -146,42 +112,23 @@ pub struct WrappedKey {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum KeyWrite {
     /// A new KEK, current from now on.
-    AddKek {
-        /// The token domain.
-        domain: TokenDomain,
-        /// The key.
-        kek: DomainKek,
-        /// Time of the write.
-        at: UnixMillis,
-    },
+    AddKek { domain: TokenDomain, kek: DomainKek, at: UnixMillis },
     /// Marks a previous KEK for destruction in the HSM. Fails with [`VaultConflict::Needed`] if it still wraps a data
     /// key, and with [`VaultConflict::Key`] if it is the current KEK.
-    RetireKek {
-        /// The token domain.
-        domain: TokenDomain,
-        /// Number of the version.
-        number: KekNumber,
-        /// Time of the write.
-        at: UnixMillis,
-    },
+    RetireKek { domain: TokenDomain, number: KekNumber, at: UnixMillis },
     /// Adds a data key, makes it current, and starts the rotation that re-encrypts existing rows. Fails with
     /// [`VaultConflict::Rotating`] if a data key rotation is in progress.
     AddDataKey {
-        /// The token domain.
         domain: TokenDomain,
-        /// The key.
         key: WrappedKey,
         /// Whether the old key is destroyed when the rotation ends.
         shred: bool,
-        /// Time of the write.
         at: UnixMillis,
     },
     /// Replaces a data key's wrapping by one under another KEK or version. If the stored wrapping is not `from`:
     /// [`VaultConflict::Key`].
     Rewrap {
-        /// The token domain.
         domain: TokenDomain,
-        /// Number of the version.
         number: DataKeyNumber,
         /// The stored wrapping.
         from: WrappedKey,
@@ -190,70 +137,41 @@ pub enum KeyWrite {
     },
     /// Stores rows re-encrypted under the current data key. Skips rows that were removed or no longer have the old key
     /// and IV.
-    Reseal {
-        /// The token domain.
-        domain: TokenDomain,
-        /// The rows.
-        rows: Vec<ResealedCard>,
-    },
+    Reseal { domain: TokenDomain, rows: Vec<ResealedCard> },
     /// Overwrites a previous data key. Fails with [`VaultConflict::Needed`] if a card token still uses it, and with
     /// [`VaultConflict::Key`] if it is the current key.
-    RetireDataKey {
-        /// The token domain.
-        domain: TokenDomain,
-        /// Number of the version.
-        number: DataKeyNumber,
-        /// Time of the write.
-        at: UnixMillis,
-    },
+    RetireDataKey { domain: TokenDomain, number: DataKeyNumber, at: UnixMillis },
     /// Adds a blind-index key and starts the rotation that backfills its fingerprints. Fails with
     /// [`VaultConflict::Rotating`] if an index key rotation is in progress.
     AddIndexKey {
-        /// The token domain.
         domain: TokenDomain,
         /// Its HSM object ID (`CKA_ID`).
         object: [u8; 16],
         /// Whether the old key is destroyed when the rotation ends.
         shred: bool,
-        /// Time of the write.
         at: UnixMillis,
     },
     /// Stores fingerprints of existing card tokens under the index key being backfilled. Skips tokens that were
     /// removed.
-    PutFingerprints {
-        /// The token domain.
-        domain: TokenDomain,
-        /// Token and fingerprint.
-        rows: Vec<(CardToken, Fingerprint)>,
-    },
+    PutFingerprints { domain: TokenDomain, rows: Vec<(CardToken, Fingerprint)> },
     /// Gives fingerprints to a card token that has a card but none, without making it reusable. Skips any other token.
     /// Fails with [`TokenConflict::Keys`] if the index keys have changed.
     Reindex {
-        /// The token domain.
         domain: TokenDomain,
-        /// The card token.
         token: CardToken,
         /// Its fingerprint under the current index key, and then under the one being backfilled.
         fingerprints: Vec<(IndexKeyNumber, Fingerprint)>,
     },
     /// Makes the backfilled index key current and marks the old one as previous. Fails with [`VaultConflict::Cursor`]
     /// if the rotation has not finished, and with [`VaultConflict::Needed`] if a card token lacks a fingerprint.
-    SwitchIndexKey {
-        /// The token domain.
-        domain: TokenDomain,
-        /// Time of the write.
-        at: UnixMillis,
-    },
+    SwitchIndexKey { domain: TokenDomain, at: UnixMillis },
     /// Removes fingerprints under a previous index key. When none is left, the store marks that key for destruction in
     /// the HSM.
     RetireIndexKey {
-        /// The token domain.
         domain: TokenDomain,
-        /// Number of the version.
         number: IndexKeyNumber,
         /// Maximum number of fingerprints to remove.
         fingerprints_max: u32,
-        /// Time of the write.
         at: UnixMillis,
     },
 }
@@ -261,7 +179,6 @@ pub enum KeyWrite {
 /// A row re-encrypted under the current data key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ResealedCard {
-    /// The card token.
     pub token: CardToken,
     /// The data key that the row was under.
     pub old_key: DataKeyNumber,
@@ -295,7 +212,6 @@ pub struct NewToken {
     pub facts: CardFacts,
     /// The subject: the tenant's ID for the customer who owns the card.
     pub subject: Option<Subject>,
-    /// The moment from which the token is expired.
     pub expires_at: Option<UnixMillis>,
     /// How often it may be revealed.
     pub uses_left: Option<u32>,
@@ -307,7 +223,6 @@ pub struct NewToken {
 /// The non-secret attributes of a card number.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CardFacts {
-    /// Brand.
     pub brand: Brand,
     /// The first digits of the card number (the BIN).
     pub bin: Bin,
@@ -323,16 +238,12 @@ pub enum VaultConflict {
     /// The name is taken by another domain.
     #[error("the token domain's name is taken")]
     DomainExists,
-    /// There is no such domain.
     #[error("there is no such token domain")]
     NoDomain,
-    /// The domain was deleted.
     #[error("the token domain is deleted")]
     Deleted,
-    /// The domain is suspended.
     #[error("the token domain is suspended")]
     Suspended,
-    /// The domain is not deleted.
     #[error("the token domain is not deleted")]
     NotDeleted,
     /// The new card tokens that conflict, with their positions.
@@ -347,7 +258,6 @@ pub enum VaultConflict {
          `tally domain show`"
     )]
     Key,
-    /// Tokens or data keys still depend on the key version.
     #[error("{tokens} card tokens or data keys still depend on the key version")]
     Needed {
         /// How many tokens or data keys.
@@ -388,16 +298,13 @@ pub enum TokenConflict {
     /// The data key has reached [`DATA_KEY_SEALS_MAX`].
     #[error("the data key has reached its encryption limit; rotate the token domain's data key")]
     Spent,
-    /// There is no such token.
     #[error("there is no such card token")]
     Unknown,
-    /// The card token is suspended.
     #[error("the card token is suspended")]
     Suspended,
     /// The card token has no reveals left.
     #[error("the card token is used up")]
     UsedUp,
-    /// The card token has expired.
     #[error("the card token has expired")]
     Expired,
     /// Its card number was destroyed.

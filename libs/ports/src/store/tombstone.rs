@@ -23,9 +23,7 @@ pub struct Tombstone {
 pub struct ExpiryRow {
     /// The start of its intent's validity.
     pub not_before: UnixMillis,
-    /// The request ID.
     pub request: RequestId,
-    /// The tenant of the request.
     pub tenant: Tenant,
 }
 

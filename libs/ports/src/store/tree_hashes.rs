@@ -11,7 +11,6 @@ pub struct TreeHash {
     pub level: u32,
     /// The subtree's position among those of its level.
     pub index: u64,
-    /// The root.
     pub hash: Digest,
 }
 

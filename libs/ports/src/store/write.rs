@@ -43,28 +43,22 @@ pub enum Write {
     /// nothing once this node has voted for the request (in an attempt or otherwise), or has a result or an approver's
     /// verdict for it.
     FreeId {
-        /// The tenant of the request.
         tenant: Tenant,
-        /// The request ID.
         request: RequestId,
     },
     /// Records why a request was refused, unless it is completed, rejected or cancelled. The request ID must be
     /// reserved.
     Refuse {
-        /// The tenant of the request.
         tenant: Tenant,
-        /// The request ID.
         request: RequestId,
         /// Error code.
         reason: String,
-        /// Time of the write.
         at: UnixMillis,
     },
     /// Stores this node's only vote for an attempt. Writing the same vote again changes nothing. Fails with
     /// [`Conflict::Voted`] for a different vote, [`Conflict::Abandoned`] after an abandonment, [`Conflict::Rejected`]
     /// after a rejection and [`Conflict::Cancelled`] after a cancellation.
     Vote {
-        /// The attempt.
         attempt: AttemptId,
         /// The encoded signed vote.
         message: Vec<u8>,
@@ -79,7 +73,6 @@ pub enum Write {
         tenant: Tenant,
         /// The holder of the reservations.
         claimant: Claimant,
-        /// The reservations.
         reservations: Reservations,
     },
     /// Consumes a precomputed presignature, identified by its binding. It is written together with the vote. A second
@@ -94,7 +87,6 @@ pub enum Write {
     /// nothing, and different bytes fail with [`Conflict::Released`]. After an abandonment, a rejection or a
     /// cancellation, it fails like [`Write::Vote`].
     Release {
-        /// The attempt.
         attempt: AttemptId,
         /// Encoded partial signature.
         partial: Vec<u8>,
@@ -104,7 +96,6 @@ pub enum Write {
     /// A promise never to release a partial signature for the attempt. Fails with [`Conflict::Released`] after a
     /// release. If the write is repeated, the first promise is kept.
     Abandon {
-        /// The attempt.
         attempt: AttemptId,
         /// The encoded signed promise.
         message: Vec<u8>,
@@ -112,68 +103,54 @@ pub enum Write {
     /// Stores the only result of a request. Writing the same bytes again changes nothing, and different bytes fail with
     /// [`Conflict::Completed`].
     Complete {
-        /// The tenant of the request.
         tenant: Tenant,
-        /// The request ID.
         request: RequestId,
         /// Encoded result, returned byte for byte ever after.
         result: Vec<u8>,
-        /// Time of the write.
         at: UnixMillis,
     },
     /// Replaces a provisional result with the final one. A forward is completed before it is sent, and its response
     /// arrives later. Writing it again changes nothing. Fails with [`Conflict::Completed`] if another result or none is
     /// stored.
     Finalize {
-        /// The tenant of the request.
         tenant: Tenant,
-        /// The request ID.
         request: RequestId,
         /// The result that [`Write::Complete`] has stored.
         provisional: Vec<u8>,
-        /// The final result.
         result: Vec<u8>,
-        /// Time of the write.
         at: UnixMillis,
     },
     /// Stores this node's encrypted share of a new key. Fails with [`Conflict::KeyExists`] unless the name is free, or
     /// pending for the same request or for another import of the same key.
     PutPendingKey {
-        /// The name of the key.
         name: KeyName,
         /// The ID of the request that creates the key.
         request: RequestId,
         /// The encoded key record.
         record: Vec<u8>,
-        /// Encrypted share.
         sealed_share: Vec<u8>,
-        /// Time of the write.
         at: UnixMillis,
     },
     /// This node is about to sign the record of a pending key, and starts no session that could replace it. Fails with
     /// [`Conflict::NoKey`] unless the key has this very record.
     KeepPendingKey {
-        /// The name of the key.
         name: KeyName,
         /// The encoded key record.
         record: Vec<u8>,
     },
     /// All n nodes have signed the record. The key must be pending or active with this very record.
     ActivateKey {
-        /// The name of the key.
         name: KeyName,
         /// The encoded key record.
         record: Vec<u8>,
         /// Encoded certificate, signed by every participant of the key.
         certificate: Vec<u8>,
-        /// Time of the write.
         at: UnixMillis,
     },
     /// Stores an active key that this node did not help to generate. The name must be free or have exactly this record.
     /// Otherwise the write fails with [`Conflict::KeyExists`], or with [`Conflict::StaleEpoch`] for another epoch of
     /// the same key. An empty share never overwrites a stored one.
     PutKey {
-        /// The name of the key.
         name: KeyName,
         /// The ID of the request that created the key.
         request: RequestId,
@@ -183,7 +160,6 @@ pub enum Write {
         certificate: Vec<u8>,
         /// Encrypted share from a backup; empty if this node has none.
         sealed_share: Vec<u8>,
-        /// Time of the write.
         at: UnixMillis,
     },
     /// A write about the key epoch that this record describes.
@@ -191,25 +167,21 @@ pub enum Write {
     /// Gives a name to a key of this or another node's HSM. The name must be free, or have this very record: otherwise
     /// [`Conflict::KeyExists`]. Writing it again changes nothing.
     PutHsmKey {
-        /// The name of the key.
         name: KeyName,
         /// The encoded key record.
         record: Vec<u8>,
         /// The client's signed intent to create the key, as an encoded envelope.
         intent: Vec<u8>,
-        /// Time of the write.
         at: UnixMillis,
     },
     /// A majority of nodes has signed an HSM key's record. The name must have this very record: otherwise
     /// [`Conflict::NoKey`].
     ActivateHsmKey {
-        /// The name of the key.
         name: KeyName,
         /// The encoded key record.
         record: Vec<u8>,
         /// Encoded quorum certificate.
         certificate: Vec<u8>,
-        /// Time of the write.
         at: UnixMillis,
     },
     /// A write about the retirement or destruction of this key.
@@ -220,21 +192,15 @@ pub enum Write {
     Vault(tokens::VaultWrite),
     /// A write about the archive and retention.
     Archive(super::ArchiveWrite),
-    /// A write about freezes.
     Freeze(FreezeWrite),
-    /// A state sync write on a new machine.
     StateSync(StateSyncWrite),
-    /// A write about approvals.
     Approval(ApprovalWrite),
     /// A write about policy bundles.
     Bundle(BundleWrite),
     /// Bans a peer for a key, until [`Write::LiftBan`].
     Ban {
-        /// The name of the threshold key.
         key: KeyName,
-        /// Epoch of its shares.
         epoch: Epoch,
-        /// The peer.
         peer: NodeName,
         /// The check that failed.
         check: String,
@@ -244,7 +210,6 @@ pub enum Write {
     CheckPending {
         /// The ID of this record. It is chosen locally, so that no peer can make another session remove the record.
         session: Digest,
-        /// The name of the threshold key.
         key: KeyName,
         /// The epoch of the key's shares.
         epoch: Epoch,
@@ -254,7 +219,6 @@ pub enum Write {
     /// A check of a peer's messages was interrupted for an unknown reason. The store counts it once per node start, and
     /// does not ban the peer.
     CheckInterrupted {
-        /// The name of the threshold key.
         key: KeyName,
         /// The peer whose messages were checked.
         peer: NodeName,
@@ -263,9 +227,7 @@ pub enum Write {
     },
     /// Lifts a ban, whatever its epoch.
     LiftBan {
-        /// The name of the threshold key.
         key: KeyName,
-        /// The peer.
         peer: NodeName,
     },
     /// The session's checks have ended, whatever their outcome.
@@ -277,7 +239,6 @@ pub enum Write {
     Incarnation(Incarnation),
     /// The highest start number that a peer has reported. It never decreases.
     PeerIncarnation {
-        /// The name of the peer.
         node: NodeName,
         /// The peer's start number.
         incarnation: Incarnation,
@@ -285,7 +246,6 @@ pub enum Write {
     /// The longest audit log that a peer has reported with a signed checkpoint. The size never decreases, and the root
     /// for a given size never changes.
     PeerHead {
-        /// The name of the peer.
         node: NodeName,
         /// Number of log entries.
         size: u64,
@@ -299,7 +259,6 @@ pub enum Write {
     /// Stores this node's encoded state about a peer, apart from its incarnation and log position. Replaces the former
     /// value.
     PeerState {
-        /// The name of the peer.
         node: NodeName,
         /// The encoded state.
         state: Vec<u8>,
@@ -307,12 +266,10 @@ pub enum Write {
     /// Fences a peer that reports an older state than before: it was restored from an older copy and has lost votes. It
     /// stays fenced until an operator of this node accepts it.
     FencePeer {
-        /// The name of the peer.
         node: NodeName,
     },
     /// An operator of this node accepts a peer's current state. The store discards what the peer reported earlier.
     AcceptPeer {
-        /// The name of the peer.
         node: NodeName,
     },
     /// Hashes of the log's Merkle tree. Those that are already stored stay as they are.

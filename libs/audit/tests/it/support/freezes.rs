@@ -55,7 +55,6 @@ impl World {
         EventBody::Frozen { message: self.freeze_message(i, n, scope) }
     }
 
-    /// Node `i`'s unfreeze vote for an intent.
     pub fn unfreeze_vote(&self, i: usize, intent: &Intent) -> SignedMessage {
         let lifts = UnfreezeSpec::from_bytes(&intent.content).unwrap().lifts;
         let unfreeze = Unfreeze { cluster: self.roster.cluster.clone(), intent: intent.digest(), lifts };

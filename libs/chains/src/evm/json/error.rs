@@ -5,10 +5,8 @@ use crate::{ChainError, NotJson, OtherDocument, UnsupportedType};
 /// The reason that JSON is not a signable transaction.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BadTransactionRequest {
-    /// Not JSON.
     #[error("the file is not JSON: {0}")]
     Json(#[from] NotJson),
-    /// The JSON is not an object.
     #[error("a transaction must be a JSON object, such as {{\"to\": \"0x...\", \"value\": \"1\", ...}}")]
     Object,
     /// A different kind of document, which is signed another way or only contains a transaction.
@@ -26,10 +24,7 @@ pub enum BadTransactionRequest {
          the chain",
         list_with_verb(fields)
     )]
-    Unknown {
-        /// Their names.
-        fields: Vec<String>,
-    },
+    Unknown { fields: Vec<String> },
     /// Required fields are missing. They are never fetched from the chain.
     #[error(
         "{} missing; supply {}, because nothing is fetched from the chain",
@@ -42,92 +37,47 @@ pub enum BadTransactionRequest {
     },
     /// Two names of one field, with different values.
     #[error("`{first}` and `{second}` are aliases of the same field, but have different values")]
-    AliasConflict {
-        /// The first name.
-        first: String,
-        /// The second name.
-        second: String,
-    },
-    /// One field twice, with different values.
+    AliasConflict { first: String, second: String },
     #[error("`{field}` appears twice with different values; remove the wrong one")]
-    Duplicate {
-        /// The field.
-        field: String,
-    },
+    Duplicate { field: String },
     /// The chain is identified by an unknown name instead of its id.
     #[error("`{field}` is {given}; name the chain by its id, as `chainId`, and leave its name out")]
-    ChainName {
-        /// The field.
-        field: String,
-        /// The supplied value.
-        given: String,
-    },
+    ChainName { field: String, given: String },
     /// The value is not a valid number.
     #[error(
         "`{field}` is {given}; it must be a whole number{}, or a string such as \"1000\" or \"0x3e8\"",
         unit(field)
     )]
-    Number {
-        /// The field.
-        field: String,
-        /// The supplied value.
-        given: String,
-    },
+    Number { field: String, given: String },
     /// The number may have lost digits to floating-point rounding.
     #[error(
         "`{field}` is {given}, a number that JSON parsers may round; it must be a whole number{} with all of its \
          digits, in quotes",
         unit(field)
     )]
-    Rounded {
-        /// The field.
-        field: String,
-        /// The supplied value.
-        given: String,
-    },
-    /// The number is too large for the field.
+    Rounded { field: String, given: String },
     #[error("`{field}` is too large")]
-    TooLarge {
-        /// The field.
-        field: String,
-    },
+    TooLarge { field: String },
     /// The value is not valid hex.
     #[error("`{field}` is not hex: {what}")]
-    Hex {
-        /// The field.
-        field: String,
-        /// A description of the error.
-        what: String,
-    },
+    Hex { field: String, what: String },
     /// The value is not a valid address.
     #[error("`{field}`: {source}")]
-    Address {
-        /// The field.
-        field: String,
-        /// The parse error.
-        source: ChainError,
-    },
+    Address { field: String, source: ChainError },
     /// Not a list of accounts and storage keys.
     #[error(
         "`{field}` must be a list of {{\"address\": \"0x...\", \"storageKeys\": [\"0x...\"]}}; a storage key is 32 \
          bytes"
     )]
-    AccessList {
-        /// The field.
-        field: String,
-    },
+    AccessList { field: String },
     /// The gas limit is zero.
     #[error("`{field}` is 0, and no transaction runs without gas; ask the chain for an estimate")]
-    Gas {
-        /// The field.
-        field: String,
-    },
+    Gas { field: String },
     /// The tip exceeds the total fee that it is part of.
     #[error(
         "`maxPriorityFeePerGas` is more than `maxFeePerGas`; the tip is part of the total fee and cannot exceed it"
     )]
     Tip,
-    /// An unknown type.
     #[error("`type` is not a known transaction type; only 0 (legacy), 1 (EIP-2930) and 2 (EIP-1559) are signed")]
     Type,
     /// A type that is never signed.
@@ -135,7 +85,6 @@ pub enum BadTransactionRequest {
     Unsupported {
         /// The field that shows the type.
         field: String,
-        /// The type.
         kind: UnsupportedType,
     },
     /// The field belongs to a different transaction type.
@@ -143,23 +92,12 @@ pub enum BadTransactionRequest {
         "`{field}` conflicts with the other fees or `type`: a transaction of type 2 has `maxFeePerGas` and \
          `maxPriorityFeePerGas`, types 0 and 1 have `gasPrice`, and type 0 has no `accessList`"
     )]
-    Fees {
-        /// The field.
-        field: String,
-    },
-    /// The transaction is already signed.
+    Fees { field: String },
     #[error("the transaction is signed already (`{field}`); to have it signed by this key, leave the signature out")]
-    Signed {
-        /// The field that shows it.
-        field: String,
-    },
+    Signed { field: String },
     /// The supplied hash does not match the transaction.
     #[error("`{field}` is not the hash of this transaction, so a field may have been changed; build it again")]
-    Hash {
-        /// The field.
-        field: String,
-    },
-    /// Several errors together.
+    Hash { field: String },
     #[error("{}", join_errors(.0))]
     Several(Vec<Self>),
 }

@@ -36,7 +36,6 @@ impl<'de> Deserialize<'de> for Object {
 /// The result of reading a field.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Field<T> {
-    /// The field is absent.
     Absent,
     /// The field is invalid, and the error has been recorded.
     Invalid,

@@ -50,7 +50,6 @@ fn library_json_is_parsed_with_its_sender() {
     }
 }
 
-/// One transaction as each library writes it.
 #[test]
 fn each_library_s_json_gives_the_same_transaction() {
     let big = |n: &str| format!(r#"{{"type":"BigNumber","hex":"{n}"}}"#);

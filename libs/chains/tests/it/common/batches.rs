@@ -18,7 +18,6 @@ pub const INNER: Address = Address::repeat_byte(0x02);
 /// A call's target, value and data.
 pub type Call = (Address, U256, Bytes);
 
-/// The content of a request.
 pub struct Content(pub PayloadKind, pub Vec<u8>);
 
 impl Content {

@@ -26,7 +26,6 @@ fn from_hex(value: &Value) -> Vec<u8> {
     hex::decode(value.as_str().unwrap()).unwrap()
 }
 
-/// A wallet of one key.
 fn single(scheme: Scheme, public_key: Vec<u8>) -> Wallet {
     Wallet { scheme, public_key, chain_code: None, account: DerivationPath::default() }
 }

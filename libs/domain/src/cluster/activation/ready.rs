@@ -41,7 +41,6 @@ impl BundleVote {
 pub struct ReadyProof {
     /// The vote that the nodes were ready for.
     pub vote: BundleVote,
-    /// The nodes.
     pub signers: BTreeSet<NodeName>,
 }
 

@@ -48,7 +48,6 @@ pub enum Stance {
 /// Why a node does not sign.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Declined {
-    /// It has answered a later round.
     LaterRound,
     /// It has voted for this other bundle.
     VotedFor(BundleName),
@@ -61,7 +60,6 @@ pub enum Declined {
 /// What a node has signed about the successors of one bundle. It stores this before a signature leaves it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Voter {
-    /// The kind of its votes.
     pub kind: VoteKind,
     /// The latest round in which it was ready or has voted.
     pub answered: Option<Round>,

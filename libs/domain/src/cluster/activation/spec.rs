@@ -13,7 +13,6 @@ const PLACEHOLDER_KEY_NAME: &str = "policy";
 /// A request to veto a bundle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct VetoParams {
-    /// The bundle.
     pub bundle: BundleName,
 }
 

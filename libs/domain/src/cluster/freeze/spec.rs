@@ -11,17 +11,14 @@ use tally_formats::{FreezeNameBody, FreezeSpecBody};
 /// determines the intent's meaning, so a real key may have this name too.
 const PLACEHOLDER_KEY_NAME: &str = "all";
 
-/// A request to freeze.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FreezeSpec {
-    /// The scope to freeze.
     pub scope: Scope,
 }
 
 /// A request to lift freezes, all of one scope.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnfreezeSpec {
-    /// The scope of the freezes.
     pub scope: Scope,
     /// The freezes to lift; at least one and at most [`super::LIFTS_MAX`].
     pub lifts: BTreeSet<FreezeName>,

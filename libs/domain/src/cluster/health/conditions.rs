@@ -122,7 +122,6 @@ pub fn sink_paused(node: &NodeName, sink: &str) -> Finding {
     Finding::critical(FindingKind::Sink, sink, message, "fix it, and send the node SIGHUP")
 }
 
-/// A node has blocked a peer for a key.
 pub fn peer_blocked(node: &NodeName, peer: &NodeName, key: &KeyName, interruptions: u32) -> Finding {
     let message = format!("{node} no longer signs with {peer} for key {key} after {interruptions} interrupted checks");
     Finding::critical(FindingKind::PeerBlocked, key.as_str(), message, format!("run `tally key refresh {key}`"))

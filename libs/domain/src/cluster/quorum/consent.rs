@@ -12,7 +12,6 @@ use std::str::FromStr;
 /// witness, or `NODE=none`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeAssignment {
-    /// The node's name.
     pub node: NodeName,
     /// The machine's identity key, the hash of its TLS key, and its role; `None` if the node leaves. The TLS key
     /// protects shares in transit, so confirming only the identity key is not enough.
@@ -28,7 +27,6 @@ pub enum BadNodeAssignment {
          witness), or NODE=none"
     )]
     Form,
-    /// The node name is invalid.
     #[error("the part before `=` is not a valid node name; write NODE=IDENTITY,TLS_SPKI_SHA256")]
     Name,
     /// The identity key is invalid.
@@ -37,7 +35,6 @@ pub enum BadNodeAssignment {
          valid public key; copy the identity key from the node's enrolment file"
     )]
     Identity,
-    /// The TLS key hash is invalid.
     #[error("the part after `,` is not 64 hex digits; copy the TLS key hash from the node's enrolment file")]
     TlsKey,
 }

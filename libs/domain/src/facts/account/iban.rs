@@ -32,22 +32,16 @@ pub enum BadIban {
     /// It has separators, as in print.
     #[error("there are spaces or other separators in the IBAN; remove them")]
     Separators,
-    /// It has lowercase letters.
     #[error("the IBAN has lowercase letters; write it in uppercase")]
     Lowercase,
     /// It does not begin with a country and check digits.
     #[error("an IBAN begins with the two letters of its country and two check digits")]
     Start,
-    /// The country has no IBANs.
     #[error("`{country}` has no IBANs; specify the account number and the bank instead")]
-    Country {
-        /// The country.
-        country: String,
-    },
+    Country { country: String },
     /// Too long or too short.
     #[error("an IBAN of {country} has {expected} characters, and this one has {actual}")]
     Length {
-        /// The country.
         country: String,
         /// The expected number of characters.
         expected: usize,
@@ -57,7 +51,6 @@ pub enum BadIban {
     /// A letter where a digit should be, or the other way round.
     #[error("character {at} of an IBAN of {country} must be {expected}, not `{given}`")]
     Character {
-        /// The country.
         country: String,
         /// Position of the character, from 1.
         at: usize,
@@ -66,7 +59,6 @@ pub enum BadIban {
         /// The character that is there.
         given: char,
     },
-    /// The check digits are wrong.
     #[error("its check digits do not match; a character is wrong, or two are transposed")]
     Check,
 }
@@ -152,7 +144,6 @@ pub(super) fn from_bban(country: &str, bban: &str) -> Option<String> {
     matches_structure.then(|| format!("{country}{:02}{bban}", 98 - rest))
 }
 
-/// Whether the country has IBANs.
 pub(super) fn is_iban_country(country: &str) -> bool {
     bban_structure(country).is_some()
 }

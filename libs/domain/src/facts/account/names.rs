@@ -24,7 +24,6 @@ struct DomesticAccount<'a> {
     bic: Option<&'a str>,
     /// Clearing system, empty where the file does not name it, and the bank's number there.
     clearing: Option<(&'a str, String)>,
-    /// The account number as written.
     number: &'a str,
 }
 

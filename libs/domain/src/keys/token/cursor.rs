@@ -16,7 +16,6 @@ pub enum RotationKind {
     IndexKey,
 }
 
-/// State of a rotation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RotationState {
     /// The rotation is in progress, and continues after a restart.
@@ -27,14 +26,11 @@ pub enum RotationState {
     Finished,
 }
 
-/// Progress of a rotation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RotationRow {
     /// The kind of key that it replaces.
     pub kind: RotationKind,
-    /// The target key version.
     pub target_version: u32,
-    /// Its state.
     pub state: RotationState,
     /// The last token that is done; none before the first.
     pub last_token: Option<CardToken>,
@@ -46,10 +42,8 @@ pub struct RotationRow {
     pub updated_at: UnixMillis,
 }
 
-/// Progress of an import.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ImportRow {
-    /// The target domain.
     pub domain: TokenDomain,
     /// The ID of the request that started the import, which identifies it.
     pub import: RequestId,
@@ -69,26 +63,20 @@ pub enum CursorWrite {
     /// Records that a rotation has processed another page of card tokens. Fails with `VaultConflict::Cursor` unless
     /// the rotation is running and the page comes after the previous one.
     Rotated {
-        /// The token domain.
         domain: TokenDomain,
         /// The kind of key being rotated.
         kind: RotationKind,
-        /// The last token of the page.
         last_token: CardToken,
         /// How many tokens the page had.
         tokens: u32,
-        /// Time of the write.
         at: UnixMillis,
     },
     /// A rotation is paused, resumed or finished. If its present state does not allow that: `VaultConflict::Cursor`.
     SetRotation {
-        /// The token domain.
         domain: TokenDomain,
         /// The kind of key being rotated.
         kind: RotationKind,
-        /// The new state.
         state: RotationState,
-        /// Time of the write.
         at: UnixMillis,
     },
     /// Records the line that an import has reached. Fails with `VaultConflict::Import` if the import would move

@@ -45,14 +45,12 @@ impl std::fmt::Display for CardAmount {
 pub struct ForwardFacts<'a> {
     /// The route that defines the request.
     pub route: &'a RouteName,
-    /// The card token.
     pub token: &'a CardToken,
     /// The amount, or `None` if the route has none.
     pub amount: Option<CardAmount>,
 }
 
 impl<'a> ForwardFacts<'a> {
-    /// Collects the facts.
     pub fn new(route: &'a RouteName, token: &'a CardToken, amount: Option<CardAmount>) -> Self {
         Self { route, token, amount }
     }
@@ -69,7 +67,6 @@ pub struct ExportFacts<'a> {
 }
 
 impl<'a> ExportFacts<'a> {
-    /// Collects the facts.
     pub fn new(recipient: &'a RecipientName, rows: u32) -> Self {
         Self { recipient, rows }
     }
@@ -103,7 +100,6 @@ pub struct DomainFacts<'a> {
     pub format: &'a str,
 }
 
-/// The changes to a domain.
 pub const DOMAIN_CHANGES: &[&str] =
     &["create", "rotate", "shred", "pause", "continue", "retire", "suspend", "resume", "delete"];
 

@@ -28,9 +28,7 @@ pub struct WrappedKey {
 /// The unencrypted header of wrapped data. The HSM binds the ciphertext to it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WrapLabel {
-    /// The KEK's name.
     pub kek: KeyName,
-    /// Version of the KEK.
     pub number: KekNumber,
     /// The HSM object ID of the KEK version.
     pub id: KekId,
@@ -38,7 +36,6 @@ pub struct WrapLabel {
     pub bytes: u16,
 }
 
-/// Bytes that are not wrapped data of this service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the bytes are not wrapped data from this service")]
 pub struct BadBlob;

@@ -18,15 +18,12 @@ pub use units::{Units, largest_reservation};
 /// ranges.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct VotedReservation {
-    /// Its claimant.
     pub claimant: Claimant,
     /// Its number among the request's reservations in this bucket, from 1.
     pub sequence: u32,
     /// The reserved ranges, in ascending order.
     pub intervals: Vec<Interval>,
-    /// When it was first issued.
     pub first_issued_at: UnixMillis,
-    /// When it was last issued.
     pub last_issued_at: UnixMillis,
 }
 
@@ -37,7 +34,6 @@ impl VotedReservation {
             && self.first_issued_at.0.saturating_sub(at.0) < horizon_ms
     }
 
-    /// The total units reserved.
     pub fn units(&self) -> u128 {
         self.intervals.iter().fold(0, |sum, range| sum.saturating_add(range.units()))
     }

@@ -23,7 +23,6 @@ pub type Read<T> = Result<T, StoreError>;
 /// A storage engine's rows inside a transaction, including the earlier writes of the same batch. SQLite serves each
 /// read with one statement.
 pub trait Tables {
-    /// One request.
     fn request(&self, request: RequestRef<'_>) -> Read<Option<RequestRow>>;
     /// The state needed to store a request's result, if its ID is reserved.
     fn progress(&self, request: RequestRef<'_>) -> Read<Option<Progress>>;
@@ -33,12 +32,10 @@ pub trait Tables {
     fn request_blockers(&self, request: RequestRef<'_>) -> Read<RequestBlockers>;
     /// The approvers' verdicts on a request, ordered by approver.
     fn verdicts(&self, request: RequestRef<'_>) -> Read<Vec<ApprovalRow>>;
-    /// One attempt.
     fn attempt(&self, attempt: &AttemptId) -> Read<Option<StoredAttempt>>;
     /// Whether a precomputed presignature has already been used for a vote.
     fn is_spent(&self, presignature: &Digest) -> Read<bool>;
 
-    /// A request's tombstone.
     fn tombstone(&self, request: RequestRef<'_>) -> Read<Option<Tombstone>>;
     /// The facts that decide whether a request may shrink.
     fn shrink_candidate(&self, request: RequestRef<'_>) -> Read<Option<ShrinkCandidate>>;
@@ -59,13 +56,11 @@ pub trait Tables {
     fn key(&self, name: &KeyName) -> Read<Option<KeyRow>>;
     /// A key's epochs, in order.
     fn key_epochs(&self, name: &KeyName) -> Read<Vec<EpochRow>>;
-    /// One HSM key.
     fn hsm_key(&self, name: &KeyName) -> Read<Option<HsmKeyRow>>;
     /// This node's progress in retiring or destroying a key.
     fn retirement_state(&self, name: &KeyName) -> Read<Option<RetirementState>>;
     /// The state of one version of a KEK.
     fn kek_state(&self, kek: &KeyName, number: KekNumber) -> Read<Option<KekState>>;
-    /// The number of a KEK's last version.
     fn last_kek_number(&self, kek: &KeyName) -> Read<Option<KekNumber>>;
     /// Whether a version of any KEK uses this HSM object ID.
     fn has_kek_id(&self, id: KekId) -> Read<bool>;
@@ -75,7 +70,6 @@ pub trait Tables {
     /// The freezes and the retirement that may block a key.
     fn key_blockers(&self, key: &KeyName) -> Read<KeyBlockers>;
 
-    /// This machine's state sync.
     fn state_sync(&self) -> Read<Option<StateSyncRow>>;
     /// The sync sources that have sent any data.
     fn sync_sources(&self) -> Read<Vec<SyncSourceRow>>;
@@ -84,26 +78,22 @@ pub trait Tables {
     /// The synced records for a key name.
     fn synced_name(&self, name: &KeyName) -> Read<Vec<SyncedKeyName>>;
 
-    /// The active bundle.
     fn active_bundle(&self) -> Read<Option<ActiveBundle>>;
     /// All signed bundles, in any order.
     fn bundle_names(&self) -> Read<Vec<BundleName>>;
     /// The successor of a bundle that this node has voted for.
     fn bundle_vote(&self, previous: &Digest) -> Read<Option<Digest>>;
-    /// The nodes that have vetoed a bundle.
     fn vetoed_by(&self, bundle: &Digest) -> Read<Vec<NodeName>>;
 
     /// The latest start number of a peer, or of this node.
     fn incarnation(&self, peer: Option<&NodeName>) -> Read<Option<Incarnation>>;
     /// The head of the longest audit log that a peer has reported.
     fn peer_head(&self, peer: &NodeName) -> Read<Option<PeerHead>>;
-    /// The size of the last checkpoint.
     fn checkpoint_size(&self) -> Read<Option<u64>>;
     /// The interrupted checks of a peer's messages for a key.
     fn interrupted_check(&self, key: &KeyName, peer: &NodeName) -> Read<Option<InterruptedCheck>>;
 }
 
-/// The progress of a request.
 #[derive(Debug, Clone)]
 pub struct Progress {
     /// Its encoded result, if it has one.
@@ -131,7 +121,6 @@ pub struct Activity {
 pub struct RequestBlockers {
     /// The approver who rejected the request. If there are several, the first by name.
     pub rejected_by: Option<ApproverName>,
-    /// Whether its client has cancelled it.
     pub cancelled: bool,
 }
 
@@ -153,7 +142,6 @@ impl RequestBlockers {
 pub struct KeyBlockers {
     /// Freezes in force, in any order. The engine may leave out those of other keys.
     pub freezes: Vec<(FreezeName, Scope)>,
-    /// Whether the key is retired or destroyed.
     pub retired: bool,
 }
 
@@ -162,14 +150,11 @@ pub struct KeyBlockers {
 pub struct StoredAttempt {
     /// The encoded signed vote, if there is one.
     pub message: Option<Vec<u8>>,
-    /// The attempt.
     pub row: AttemptRow,
 }
 
-/// The active policy bundle.
 #[derive(Debug, Clone, Copy)]
 pub struct ActiveBundle {
-    /// The bundle.
     pub name: BundleName,
     /// False for an unsigned directory of rules.
     pub signed: bool,

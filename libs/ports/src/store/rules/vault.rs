@@ -47,10 +47,8 @@ pub fn check_same_domain(stored: &DomainRow, new: &NewDomain) -> Result<(), Vaul
     require(same && stored.state != DomainState::Deleted, VaultConflict::DomainExists)
 }
 
-/// A domain's current data key.
 #[derive(Debug, Clone, Copy)]
 pub struct CurrentDataKey {
-    /// Its number.
     pub number: DataKeyNumber,
     /// The number of encryptions under it.
     pub seal_count: u64,
@@ -84,9 +82,7 @@ pub fn check_reseal(data_key: Option<CurrentDataKey>, rows: &[ResealedCard]) -> 
 /// The columns that decide whether a token may be used.
 #[derive(Debug, Clone, Copy)]
 pub struct TokenState {
-    /// Its stored state.
     pub state: StoredState,
-    /// The moment from which it is expired.
     pub expires_at: Option<UnixMillis>,
     /// The number of times that the card number may still be revealed, or `None` for no limit.
     pub uses_left: Option<u32>,

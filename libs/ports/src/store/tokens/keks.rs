@@ -26,22 +26,17 @@ pub struct DomainKek {
 /// A version of a domain's KEK as stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DomainKekRow {
-    /// Number of the version.
     pub number: KekNumber,
-    /// The key.
     pub kek: DomainKek,
-    /// Its state.
     pub state: VersionState,
     /// How many data keys are under it.
     pub data_keys: u64,
-    /// The creation time.
     pub created_at: UnixMillis,
 }
 
 /// A key that awaits destruction in the HSM.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum KeyToDestroy {
-    /// A KEK.
     Kek(DomainKek),
     /// A blind-index key.
     Index(IndexKeyId),

@@ -15,10 +15,8 @@ use tally_domain::token::{
     CardToken, DataKeyNumber, DomainState, Fingerprint, IndexKeyNumber, Reuse, StoredState, TokenDomain, VersionState,
 };
 
-/// A domain as stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DomainRow {
-    /// Its name.
     pub domain: TokenDomain,
     /// The domain's encoded specification.
     pub record: Vec<u8>,
@@ -26,18 +24,14 @@ pub struct DomainRow {
     pub home: NodeName,
     /// Whether a repeated card number gets the same card token.
     pub reuse: Reuse,
-    /// Its state.
     pub state: DomainState,
-    /// The creation time.
     pub created_at: UnixMillis,
 }
 
 /// A version of a data key as stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DataKeyRow {
-    /// Number of the version.
     pub number: DataKeyNumber,
-    /// Its state.
     pub state: VersionState,
     /// The key under its KEK, unless it is destroyed.
     pub wrapped: Option<WrappedKey>,
@@ -45,29 +39,22 @@ pub struct DataKeyRow {
     pub seal_count: u64,
     /// The number of card tokens whose card number is encrypted with this version.
     pub tokens: u64,
-    /// The creation time.
     pub created_at: UnixMillis,
 }
 
 /// A version of a blind-index key as stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IndexKeyRow {
-    /// Number of the version.
     pub number: IndexKeyNumber,
-    /// Its state.
     pub state: VersionState,
     /// Its HSM object ID (`CKA_ID`).
     pub object: [u8; 16],
-    /// The creation time.
     pub created_at: UnixMillis,
 }
 
-/// A token as stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenRow {
-    /// The card token.
     pub token: CardToken,
-    /// Its stored state.
     pub state: StoredState,
     /// Its encrypted card number. `None` if the domain allows no reveals or the card token is shredded.
     pub sealed: Option<SealedCard>,
@@ -75,11 +62,9 @@ pub struct TokenRow {
     pub facts: Option<CardFacts>,
     /// The subject: the tenant's ID for the customer who owns the card.
     pub subject: Option<Subject>,
-    /// The moment from which the token is expired.
     pub expires_at: Option<UnixMillis>,
     /// The number of times that the card number may still be revealed, or `None` for no limit.
     pub uses_left: Option<u32>,
-    /// The creation time.
     pub created_at: UnixMillis,
 }
 

@@ -39,7 +39,6 @@ impl Index {
         self.claimants.values().flatten().filter_map(|slot| self.reservations.get(slot))
     }
 
-    /// The number of reservations.
     pub(super) fn len(&self) -> usize {
         self.reservations.len()
     }
@@ -53,13 +52,11 @@ impl Index {
         self.claimants.get(exclusion_key).into_iter().flatten().filter_map(|slot| self.reservations.get(slot))
     }
 
-    /// Ranges that overlap this one.
     pub(super) fn overlapping(&self, range: Interval) -> impl Iterator<Item = (Interval, &VotedReservation)> {
         self.starting_in(move |length_bound| range.from().saturating_sub(length_bound), range.to())
             .filter(move |(other, _)| other.overlaps(range))
     }
 
-    /// Ranges that start within this one.
     pub(super) fn starting_within(&self, range: Interval) -> impl Iterator<Item = (Interval, &VotedReservation)> {
         self.starting_in(move |_| range.from(), range.to())
     }
