@@ -101,7 +101,6 @@ impl Packet {
         self.bytes[1]
     }
 
-    /// Whether this is the setup of a pairing.
     pub fn is_setup(&self) -> bool {
         self.bytes[0] == 0xff
     }

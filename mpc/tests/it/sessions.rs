@@ -40,12 +40,10 @@ pub struct Batch<'a> {
 }
 
 impl<'a> Batch<'a> {
-    /// The batch of a request.
     pub fn new(members: &'a [u8], count: usize, seed: u64) -> Self {
         Self { protocol: Protocol::Sign, members, count, seed }
     }
 
-    /// A batch for the pool.
     pub fn for_pool(members: &'a [u8], count: usize, seed: u64) -> Self {
         Self { protocol: Protocol::Presign, members, count, seed }
     }
