@@ -11,7 +11,6 @@ pub trait Call: Payload {
     const NAME: &'static str;
     /// A larger call is refused before it is decoded, which can take many times its size in memory.
     const MAX_BYTES: usize = crate::MESSAGE_MAX_BYTES;
-    /// What a successful call returns.
     type Reply: Payload;
 
     /// How long the caller waits. The default exceeds the longest call that a node serves for a client.

@@ -115,7 +115,6 @@ impl Channel {
         drop(self.queue.reserve().await);
     }
 
-    /// Whether the channel has closed.
     pub fn is_closed(&self) -> bool {
         self.queue.is_closed()
     }

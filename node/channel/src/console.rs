@@ -1,5 +1,4 @@
 //! Calls for approvals, rules and signed messages in the console.
-#![expect(missing_docs, reason = "a field has a comment only if its name and type leave a question")]
 
 use crate::Proto;
 use serde::{Deserialize, Serialize};

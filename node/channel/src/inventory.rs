@@ -1,5 +1,4 @@
 //! Calls for the console's views of keys, cards and the node.
-#![expect(missing_docs, reason = "a field has a comment only if its name and type leave a question")]
 
 use crate::Proto;
 use serde::{Deserialize, Serialize};

@@ -34,7 +34,6 @@ impl Role {
         }
     }
 
-    /// Parses a name.
     pub fn parse(name: &str) -> Option<Self> {
         [Self::Console, Self::Outgoing, Self::Relay].into_iter().find(|role| role.as_str() == name)
     }
@@ -60,7 +59,6 @@ pub struct ReadFile(pub OsString);
 
 /// Adds a line of this level to the node's operational log.
 #[derive(Serialize, Deserialize)]
-#[expect(missing_docs, reason = "the usual levels")]
 pub enum LogLine {
     Error(String),
     Warn(String),

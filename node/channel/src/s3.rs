@@ -17,7 +17,6 @@ const TIMEOUT_MARGIN: Duration = Duration::from_secs(30);
 
 /// The settings under `[archive.s3]`.
 #[derive(Clone, Serialize, Deserialize)]
-#[allow(missing_docs, reason = "the node's configuration describes the settings")]
 pub struct Bucket {
     pub endpoint: String,
     pub region: String,
@@ -30,18 +29,15 @@ pub struct Bucket {
     pub timeout: Duration,
 }
 
-/// Uses a bucket.
 #[derive(Serialize, Deserialize)]
 pub struct UseBucket {
     /// The same in all calls to one process.
     pub bucket: Bucket,
-    /// What to do.
     pub operation: Operation,
 }
 
 /// What a node can do with its bucket.
 #[derive(Serialize, Deserialize)]
-#[allow(missing_docs, reason = "the fields are the parameters of `tally_archive::Storage`")]
 pub enum Operation {
     /// Checks the settings and their files, without contacting the store.
     Check,
@@ -51,7 +47,6 @@ pub enum Operation {
     Get { name: String, range: Range<u64> },
 }
 
-/// The result of an [`Operation`].
 #[derive(Serialize, Deserialize)]
 pub enum Outcome {
     /// It has succeeded. Only a read returns bytes.

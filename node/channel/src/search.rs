@@ -42,7 +42,6 @@ pub struct LogState {
     pub is_new_or_restored: bool,
     /// Whether the cluster was rebuilt from backups.
     pub is_rebuilt: bool,
-    /// The node's name.
     pub node: NodeName,
     /// Whether it is or was a witness.
     pub is_witness: bool,
@@ -71,7 +70,6 @@ pub struct GetCheckpoint;
 /// A checkpoint of a node's log.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Checkpoint {
-    /// The node.
     pub node: NodeName,
     /// The number of entries.
     pub size: u64,
@@ -81,10 +79,8 @@ pub struct Checkpoint {
     pub note: String,
 }
 
-/// The result of an index query.
 #[derive(Serialize, Deserialize)]
 pub struct QueryResult<T> {
-    /// The answer.
     pub found: T,
     /// The number of audit log entries not yet indexed.
     pub unindexed_entries: u64,
@@ -97,7 +93,6 @@ pub struct QueryResult<T> {
 /// What the index adds to a request. The node takes everything else from its store.
 #[derive(Serialize, Deserialize)]
 pub struct Found {
-    /// The request's ID.
     pub id: [u8; 16],
     /// Its payments, note and reported state.
     pub details: Proto<v1::RequestDetails>,
@@ -114,7 +109,6 @@ pub struct DescribeRequests(pub Tenant, pub Vec<[u8; 16]>);
 /// The tenants of an export or a report.
 #[derive(Clone, Serialize, Deserialize)]
 pub enum Tenants {
-    /// Every tenant.
     All,
     /// The caller's tenant.
     One(Tenant),
@@ -124,7 +118,6 @@ pub enum Tenants {
 #[derive(Serialize, Deserialize)]
 pub struct ExportRequests(pub Tenants, pub Proto<v1::ExportRequestsRequest>);
 
-/// Asks for a report.
 #[derive(Serialize, Deserialize)]
 pub struct GetReport {
     /// Its scope.

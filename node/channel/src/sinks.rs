@@ -39,7 +39,6 @@ pub struct CheckSink(pub Sink);
 pub struct RunSinks {
     /// Grows with each call. A helper that was stalled may handle calls out of order, and ignores the older ones.
     pub serial: u64,
-    /// The sinks to start.
     pub sinks: Vec<Assignment>,
 }
 
@@ -50,7 +49,6 @@ pub struct Assignment {
     pub id: SinkId,
     /// The node, for cursors.
     pub node: NodeName,
-    /// Its settings.
     pub config: Sink,
     /// The start of its current run of failures.
     pub failing_since: Option<UnixMillis>,
@@ -67,7 +65,6 @@ pub struct FindStart(pub SinkId);
 /// Reads a page of the events that a sink's filter selects.
 #[derive(Serialize, Deserialize)]
 pub struct ReadEvents {
-    /// The sink.
     pub sink: SinkId,
     /// A position between the sink's start and the end of the pages that it has received.
     pub from: Position,
@@ -95,7 +92,6 @@ pub struct Events {
     pub reminders: Vec<CloudEvent>,
 }
 
-/// Reports a change of a sink's status.
 #[derive(Serialize, Deserialize)]
 pub struct ReportStatus(pub SinkId, pub SinkStatus);
 
@@ -108,7 +104,6 @@ pub struct SinkStatus {
     pub oldest_event_at: Option<UnixMillis>,
     /// The start of the current run of failures, which may precede this process.
     pub failing_since: Option<UnixMillis>,
-    /// The current failure.
     pub failure: Option<SinkFailure>,
     /// Acknowledgements since the last report.
     pub delivered: u32,
@@ -116,7 +111,6 @@ pub struct SinkStatus {
     pub failed: u32,
 }
 
-/// A sink that fails.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct SinkFailure {
     /// When the consecutive failures began.
@@ -142,7 +136,6 @@ pub struct GetTimestampWait(pub SinkId);
 /// Stores what an outsider has said about a checkpoint.
 #[derive(Serialize, Deserialize)]
 pub struct StoreEvidence {
-    /// The sink.
     pub sink: SinkId,
     /// A reply to [`GetCheckpoint`].
     pub checkpoint: String,

@@ -32,7 +32,6 @@ pub struct MetricsPage {
 pub struct ExportSpans {
     /// The collector's URL. It is the same in all calls to one process.
     pub endpoint: String,
-    /// The node's name.
     pub node: String,
     /// The finished spans.
     pub spans: Vec<Span>,
@@ -40,7 +39,6 @@ pub struct ExportSpans {
 
 /// A finished span. A node's spans have no events or links, and their attributes are text.
 #[derive(Serialize, Deserialize)]
-#[allow(missing_docs, reason = "OpenTelemetry defines the fields")]
 pub struct Span {
     pub trace_id: [u8; 16],
     pub trace_state: String,

@@ -75,10 +75,8 @@ pub(crate) fn members(object: Value) -> Map<String, Value> {
     members
 }
 
-/// An event.
 #[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
 pub struct CloudEvent {
-    /// Its type.
     pub kind: Kind,
     /// Its position in the audit log.
     pub position: Position,

@@ -12,7 +12,6 @@ use tally_domain::ids::NAME_MAX_BYTES;
 /// The wildcard for all tenants, and for all event types except the high-volume ones and reminders.
 const WILDCARD: &str = "*";
 
-/// An event filter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Filter {
     kinds: BTreeSet<Kind>,
@@ -48,7 +47,6 @@ impl Filter {
         self.tenants.iter().flatten()
     }
 
-    /// Whether it selects this type.
     pub fn selects(&self, kind: Kind) -> bool {
         self.kinds.contains(&kind)
     }

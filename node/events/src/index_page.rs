@@ -15,7 +15,6 @@ const PAYMENT_BYTES: usize = 256;
 /// The part of a log that an index has yet to read.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Unread {
-    /// The entries.
     pub entries: Range<u64>,
     /// The hash of the entry before them, if the index has read that one.
     pub last_hash: Option<[u8; 32]>,

@@ -2,12 +2,10 @@
 
 macro_rules! kinds {
     ($($(#[$doc:meta])* $kind:ident = $word:literal;)+) => {
-        /// The type of an event.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
         pub enum Kind { $($(#[$doc])* $kind),+ }
 
         impl Kind {
-            /// Every kind.
             pub const ALL: &'static [Self] = &[$(Self::$kind),+];
 
             /// Its family and name, such as `request.signed`.
@@ -29,13 +27,9 @@ kinds! {
     Submitted = "request.asked";
     /// This node's policy permits a request.
     Permitted = "request.permitted";
-    /// A request is pending approval.
     PendingApproval = "request.waiting";
-    /// An approver has approved a request.
     Approved = "request.approved";
-    /// An approver has rejected a request.
     Rejected = "request.rejected";
-    /// A client has cancelled its request.
     Cancelled = "request.cancelled";
     /// A request expired while it was pending approval.
     Expired = "request.expired";
@@ -43,7 +37,6 @@ kinds! {
     Refused = "request.refused";
     /// An attempt has failed for a reason other than a denial.
     Failed = "request.failed";
-    /// A request is signed.
     Signed = "request.signed";
     /// A client reports the outcome of using a signature.
     Reported = "request.reported";
@@ -63,19 +56,15 @@ kinds! {
     LimitReached = "limit.reached";
     /// A key or the whole cluster is frozen.
     Frozen = "freeze.set";
-    /// Freezes are lifted.
     Unfrozen = "freeze.lifted";
     /// This node has received a signed bundle.
     BundleProposed = "bundle.proposed";
-    /// A bundle has become active.
     BundleActivated = "bundle.activated";
-    /// A node has vetoed a bundle.
     BundleVetoed = "bundle.vetoed";
     /// Admins have signed two bundles with the same version.
     BundleForked = "bundle.forked";
     /// The active bundle expires soon.
     BundleExpiring = "bundle.expiring";
-    /// The active bundle has expired.
     BundleExpired = "bundle.expired";
     /// A scheduled renewal can no longer become active.
     RenewalVoid = "bundle.renewal_void";
@@ -83,9 +72,7 @@ kinds! {
     KeyCreated = "key.created";
     /// A threshold key has new shares.
     KeyReshared = "key.reshared";
-    /// A key is retired.
     KeyRetired = "key.retired";
-    /// A key is to be destroyed.
     KeyDestroyed = "key.destroyed";
     /// This node has erased the key material that it held for a key.
     KeyErased = "key.erased";
@@ -93,7 +80,6 @@ kinds! {
     KekChanged = "kek.changed";
     /// A KEK has wrapped or unwrapped data.
     KekUsed = "kek.used";
-    /// A token domain is changed.
     DomainChanged = "domain.changed";
     /// A token domain has stored, updated, revealed or deleted card numbers.
     DomainUsed = "domain.used";
@@ -103,7 +89,6 @@ kinds! {
     BackupRestored = "backup.restored";
     /// This node's operator has accepted the loss of a key, or of the changes in a newer backup.
     LossAccepted = "backup.loss_accepted";
-    /// This node has started.
     NodeStarted = "node.started";
     /// This new machine has finished state sync, and now votes.
     NodeJoined = "node.joined";

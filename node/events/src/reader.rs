@@ -59,7 +59,6 @@ pub trait Log {
     /// The scope of a freeze, if known.
     fn freeze_scope(&self, name: &FreezeName) -> Result<Option<Scope>, Refusal>;
 
-    /// The tenant that owns a key.
     fn key_tenant(&self, key: &KeyName) -> Option<Tenant>;
 }
 
@@ -87,7 +86,6 @@ impl Page {
     }
 }
 
-/// A reader of one log.
 pub struct Reader<L> {
     pub(crate) log: L,
     pub(crate) filter: Filter,

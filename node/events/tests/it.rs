@@ -1,5 +1,5 @@
 //! The parts of events that need no log. `tests/e2e/events.rs` reads real ones.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, missing_docs, reason = "tests fail loudly")]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
 
 use serde_json::Value;
 use tally_domain::UnixMillis;

@@ -81,7 +81,6 @@ pub struct Encryptor {
     encrypted: EncryptedData,
 }
 
-/// The encrypted data packet.
 struct EncryptedData {
     cipher: StreamingEncryptingKey,
     /// The format prescribes SHA-1. The hash is itself encrypted, so its use does not rely on collision resistance.

@@ -13,7 +13,6 @@ pub const PART_BYTES: usize = 1 << PART_BITS;
 /// The length byte of a part that is not the last.
 const PARTIAL_LENGTH: u8 = 224 + PART_BITS;
 
-/// The type of a packet.
 #[derive(Clone, Copy)]
 pub enum Tag {
     SessionKey = 1,

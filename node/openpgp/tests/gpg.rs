@@ -1,11 +1,5 @@
 //! GnuPG reads the messages that this crate writes.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::indexing_slicing,
-    missing_docs,
-    reason = "tests fail loudly"
-)]
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, reason = "tests fail loudly")]
 
 #[path = "keyring/home.rs"]
 mod keyring;

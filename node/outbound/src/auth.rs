@@ -32,7 +32,6 @@ pub enum Auth {
     Mtls,
     /// A header that contains the secret.
     Header {
-        /// The header's name.
         name: String,
         /// Text before the secret, such as `Bearer `.
         prefix: String,
@@ -59,7 +58,6 @@ pub enum KeyEncoding {
     /// The text itself is the key.
     #[default]
     Text,
-    /// Hexadecimal digits.
     Hex,
     /// Base64 with padding.
     Base64,

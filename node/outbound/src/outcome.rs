@@ -3,7 +3,6 @@
 use serde::{Deserialize, Serialize};
 use tally_routes::FilteredResponse;
 
-/// A processor's response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Response {
     /// The HTTP status, from 200 to 599.
@@ -56,7 +55,6 @@ pub enum InDoubt {
     TlsAlert,
     /// The response is not valid HTTP.
     InvalidResponse,
-    /// The outbound process failed.
     ProcessFailed,
 }
 

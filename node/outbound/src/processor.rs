@@ -24,7 +24,6 @@ pub struct ProcessorSettings {
     pub name: ProcessorName,
     /// A DNS name or an IP address.
     pub host: String,
-    /// The TCP port.
     pub port: u16,
     /// The private networks in which the host may be.
     pub allow: Vec<String>,
@@ -38,7 +37,6 @@ pub struct ProcessorSettings {
     pub auth: Auth,
 }
 
-/// The secrets of a processor.
 #[derive(Default)]
 pub struct ProcessorSecrets {
     /// The secret of the authentication method.

@@ -14,7 +14,6 @@ use tally_domain::{SecretBytes, UnixMillis};
 use tally_routes::Redactor;
 use zeroize::Zeroizing;
 
-/// A piece of a template.
 #[derive(PartialEq, Eq)]
 enum Part {
     Text(String),

@@ -29,7 +29,6 @@ pub enum ExpectedName {
     Host,
     /// This DNS name or IP address.
     Fixed(String),
-    /// Any name.
     Any,
 }
 

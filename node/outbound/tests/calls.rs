@@ -1,5 +1,5 @@
 //! Calls through a real outbound process to a processor on loopback.
-#![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, missing_docs, reason = "tests fail loudly")]
+#![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, reason = "tests fail loudly")]
 
 mod calls {
     pub mod authentication;

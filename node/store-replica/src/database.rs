@@ -296,7 +296,6 @@ impl Session {
         self.with_link(|link| link.runtime.wait(RESPONSE_TIMEOUT, link.client.batch_execute(sql)))
     }
 
-    /// The server's settings.
     pub fn server_settings(&mut self) -> Result<ServerSettings, ReplicaError> {
         self.with_link(|link| link.server_settings())
     }

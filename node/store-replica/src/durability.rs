@@ -58,7 +58,6 @@ pub enum DurabilityRisk {
     Commit {
         /// The server's value.
         actual: SynchronousCommit,
-        /// The required value.
         required: SynchronousCommit,
     },
     /// No standby is synchronous.
@@ -93,7 +92,6 @@ impl fmt::Display for DurabilityRisk {
 pub(crate) const SETTINGS_QUERY: &str = "SELECT current_setting('fsync') = 'on', current_setting('full_page_writes') = 'on',
     current_setting('synchronous_commit'), current_setting('synchronous_standby_names'), current_setting('server_version')";
 
-/// A server's settings.
 pub(crate) struct ServerSettings {
     pub fsync: bool,
     pub full_page_writes: bool,

@@ -10,7 +10,6 @@ use tally_ports::store::StoreError;
 
 /// Why a replica cannot continue.
 #[derive(Debug, thiserror::Error)]
-#[allow(missing_docs, reason = "the messages say it")]
 pub enum ReplicaError {
     // The parser's own message may quote a part of the password.
     #[error(

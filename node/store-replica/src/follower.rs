@@ -28,7 +28,6 @@ const WAL_TRUNCATE_INTERVAL: Duration = Duration::from_secs(10);
 /// A follower whose disk has not answered the store's probe for this long leaves the lease to another replica.
 const DISK_PROBE_MAX: Duration = Duration::from_secs(2);
 
-/// A follower replica.
 pub struct Follower {
     replica: Arc<Replica>,
     session: Session,
@@ -84,7 +83,6 @@ impl FollowerState {
 /// The replica that holds the lease.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeaseHolder {
-    /// Its term.
     pub term: Term,
     /// Its address, as the database says.
     pub address: String,

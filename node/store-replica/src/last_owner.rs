@@ -27,7 +27,6 @@ pub enum Answer {
 
 /// Why a replica leaves a free lease alone after a change of the database.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs, reason = "the messages say it")]
 pub enum TakeoverWait {
     #[error(
         "the database was restored, and {0} may be the last owner: start it with this database in its `url_file`. \

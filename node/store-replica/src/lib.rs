@@ -49,7 +49,6 @@ use tally_store::SqliteStore;
 
 /// One replica's configuration.
 pub struct Settings {
-    /// The node's database.
     pub database: Database,
     /// The node's cluster and name. A database serves only one node.
     pub node: String,
@@ -81,11 +80,9 @@ impl Settings {
 
 /// One replica: its settings, its copy of the store, and the journal's key.
 pub struct Replica {
-    /// Its settings.
     pub settings: Settings,
     /// Its copy of the store, opened in replica mode.
     pub store: Arc<SqliteStore>,
-    /// The journal key.
     pub key: Arc<JournalKey>,
     /// Whether its files or its HSM failed their last check. The details go only to its own log.
     pub is_failing: AtomicBool,

@@ -117,7 +117,6 @@ impl Ownership {
         Box::new(Appender { state: self.state.clone(), key: self.replica.key.clone(), session })
     }
 
-    /// The replica.
     pub fn replica(&self) -> &Replica {
         &self.replica
     }

@@ -38,9 +38,7 @@ pub struct Status {
     pub replicas: Vec<ReplicaStatus>,
     /// How many replicas the owner's configuration names, or 0.
     pub configured: usize,
-    /// The server's version.
     pub server_version: String,
-    /// Its `synchronous_commit`.
     pub synchronous_commit: &'static str,
     /// Its `synchronous_standby_names`.
     pub standbys: String,
@@ -56,16 +54,13 @@ pub struct Status {
     pub maintenance_error: Option<String>,
 }
 
-/// One replica.
 #[derive(Debug, Clone)]
 pub struct ReplicaStatus {
-    /// Its address.
     pub address: String,
     /// Entries that its copy lacks.
     pub behind: u64,
     /// The time since its last report.
     pub since_report: Duration,
-    /// Its program's version.
     pub version: String,
     /// The newest schema that its program knows.
     pub schema: u64,

@@ -71,7 +71,6 @@ fn chown_to_server(path: &Path) {
 }
 
 impl Postgres {
-    /// Creates and starts a server.
     pub fn start(port: u16) -> Self {
         let mut server = Self::in_temp_dir(port);
         run(program("initdb").arg(server.data()).args([

@@ -125,7 +125,6 @@ pub fn cancellation(
     })
 }
 
-/// One request that is pending approval.
 pub fn pending_request(
     c: &Connection,
     tenant: &Tenant,

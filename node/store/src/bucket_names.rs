@@ -79,7 +79,6 @@ pub fn named(c: &Connection, limit: u32) -> Result<Vec<NamedBucket>, StoreError>
     buckets.into_iter().filter_map(|bucket| bucket_name(c, bucket).transpose()).collect()
 }
 
-/// Returns a bucket's name, if it has one.
 pub fn bucket_name(c: &Connection, bucket: BucketId) -> Result<Option<NamedBucket>, StoreError> {
     first(c, "SELECT limit_id FROM line_name WHERE line = ?1", [bucket.0.0], |row| {
         let limit = LimitId::parse(&column::<String>(row, 0)?).map_err(|e| damaged(e.to_string()))?;

@@ -102,14 +102,12 @@ fn set_active(c: &Connection, bundle: BundleName, signed: bool) -> Result<(), St
     run(c, sql, params![bundle.version.cast_signed(), bundle.digest.0, signed]).map(|_| ())
 }
 
-/// The active bundle.
 pub fn active(c: &Connection) -> Result<Option<ActiveBundle>, StoreError> {
     first(c, "SELECT version, digest, signed FROM bundle_active", [], |row| {
         Ok(ActiveBundle { name: bundle_name(row, 0)?, signed: column(row, 2)? })
     })
 }
 
-/// The names of all signed bundles.
 pub fn names(c: &Connection) -> Result<Vec<BundleName>, StoreError> {
     all(c, "SELECT version, digest FROM bundle", [], |row| bundle_name(row, 0))
 }
@@ -167,7 +165,6 @@ pub fn envelope(c: &Connection, digest: &Digest) -> Result<Option<Vec<u8>>, Stor
     first(c, "SELECT envelope FROM bundle WHERE digest = ?1", [digest.0], |row| column(row, 0))
 }
 
-/// The nodes that have vetoed a bundle.
 pub fn vetoed_by(c: &Connection, bundle: &Digest) -> Result<Vec<NodeName>, StoreError> {
     all(c, "SELECT node FROM bundle_veto WHERE digest = ?1", [bundle.0], |row| name(row, 0))
 }

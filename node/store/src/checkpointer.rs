@@ -192,7 +192,6 @@ pub struct WalCheckpointThread {
 }
 
 impl WalCheckpointThread {
-    /// Starts the thread.
     pub fn start(checkpointer: Arc<WalCheckpointer>) -> std::io::Result<Self> {
         let (wake, woken) = sync_channel(1);
         let shared = checkpointer.clone();

@@ -49,14 +49,12 @@ pub fn reset_interrupted(c: &Connection, key: &KeyName) -> Result<(), StoreError
     run(c, "DELETE FROM interrupted_check WHERE key = ?1", params![key.as_str()]).map(|_| ())
 }
 
-/// All bans.
 pub fn bans(c: &Connection) -> Result<Vec<BanRow>, StoreError> {
     all(c, "SELECT key, epoch, peer, what FROM ban ORDER BY key, epoch, peer", [], |row| {
         Ok(BanRow { key: name(row, 0)?, epoch: Epoch(column(row, 1)?), peer: name(row, 2)?, check: column(row, 3)? })
     })
 }
 
-/// Checks that were pending.
 pub fn pending_checks(c: &Connection) -> Result<Vec<PendingCheck>, StoreError> {
     all(c, "SELECT session, key, epoch, peers FROM pending_check ORDER BY session", [], |row| {
         let peers: String = column(row, 3)?;

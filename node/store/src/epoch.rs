@@ -9,7 +9,6 @@ use tally_domain::key::KeyRecord;
 use tally_domain::{Epoch, KeyName, RequestId, UnixMillis};
 use tally_ports::store::{EpochRow, EpochState, KeyRow, StoreError};
 
-/// Stores a key's row.
 pub fn put_key(c: &Connection, name: &KeyName, row: &KeyRow) -> Result<(), StoreError> {
     let sql = "INSERT OR REPLACE INTO key (name, request, record, sealed_share, state, certificate, updated_at)
                VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)";
@@ -18,7 +17,6 @@ pub fn put_key(c: &Connection, name: &KeyName, row: &KeyRow) -> Result<(), Store
     run(c, sql, params![name.as_str(), request.0, record, sealed_share, state.as_str(), certificate, at]).map(|_| ())
 }
 
-/// Stores an epoch's row.
 pub fn put(c: &Connection, row: &EpochRow) -> Result<(), StoreError> {
     let (state, request, until, certificate) = match &row.state {
         EpochState::Prepared { request, expires_at, .. } => ("prepared", Some(request.0), Some(*expires_at), None),
@@ -37,7 +35,6 @@ pub fn put(c: &Connection, row: &EpochRow) -> Result<(), StoreError> {
     run(c, sql, params![name, epoch, record, state, request, until, row.pending_share(), certificate]).map(|_| ())
 }
 
-/// Deletes an epoch's row.
 pub fn delete(c: &Connection, name: &KeyName, epoch: Epoch) -> Result<(), StoreError> {
     run(c, "DELETE FROM key_epoch WHERE name = ?1 AND epoch = ?2", params![name.as_str(), epoch.0]).map(|_| ())
 }

@@ -19,7 +19,6 @@ use tally_ports::store::hsm_backup::{
     BackupWrite, HsmBackupStore, KeyCopy, KeyImage, RestoreRow, SavedFile, TrackedKey, UnsavedChanges,
 };
 
-/// Applies one write.
 pub fn apply(c: &Connection, write: &BackupWrite) -> Result<(), StoreError> {
     match write {
         BackupWrite::PutCopy(copy) => put_copy(c, copy),

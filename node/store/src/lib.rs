@@ -196,7 +196,6 @@ impl SqliteStore {
         read(self.writer.idle_connection().as_deref().unwrap_or(&reader))
     }
 
-    /// The connection for reads.
     fn reader(&self) -> io_state::ReadGuard<'_> {
         self.writer.io.begin_read(&self.reader)
     }

@@ -36,7 +36,6 @@ const FILE_MODE: u32 = 0o600;
 const MOVED_MESSAGE: &str = "it is a replica's copy of a store that has moved to PostgreSQL; put [store] back into the \
      configuration, or move the store back with `tallyd --store-to sqlite`";
 
-/// The parts of an open store.
 pub struct StoreParts {
     pub path: PathBuf,
     pub writer: Connection,

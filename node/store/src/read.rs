@@ -32,7 +32,6 @@ macro_rules! select_requests {
 
 const KEY_COLUMNS: &str = "SELECT record, request, sealed_share, state, certificate, updated_at FROM key";
 
-/// One request.
 pub fn request(c: &Connection, tenant: &Tenant, request: &RequestId) -> Result<Option<RequestRow>, StoreError> {
     let sql = select_requests!("WHERE tenant = ?1 AND request = ?2");
     first(c, sql, params![tenant.as_str(), request.0], |row| request_row(c, row))
@@ -73,7 +72,6 @@ pub fn requests(
     all(c, sql, params![tenant.as_str(), before, limit], |row| request_row(c, row))
 }
 
-/// All attempts at a request.
 pub fn attempts(c: &Connection, tenant: &Tenant, request: &RequestId) -> Result<Vec<AttemptRow>, StoreError> {
     let sql =
         "SELECT attempt, statement, body, partial, certificate, abandoned FROM attempt INDEXED BY attempt_by_request
@@ -88,7 +86,6 @@ pub fn has_released(c: &Connection, tenant: &Tenant, request: &RequestId) -> Res
     Ok(first(c, sql, params![tenant.as_str(), request.0], |row| column(row, 0))?.unwrap_or(false))
 }
 
-/// One key.
 pub fn key(c: &Connection, name: &KeyName) -> Result<Option<KeyRow>, StoreError> {
     first(c, &format!("{KEY_COLUMNS} WHERE name = ?1"), [name.as_str()], key_row)
 }
@@ -98,7 +95,6 @@ pub fn keys(c: &Connection) -> Result<Vec<KeyRow>, StoreError> {
     all(c, &format!("{KEY_COLUMNS} ORDER BY name"), [], key_row)
 }
 
-/// One HSM key.
 pub fn hsm_key(c: &Connection, name: &KeyName) -> Result<Option<HsmKeyRow>, StoreError> {
     first(c, "SELECT record, intent, certificate FROM hsm_key WHERE name = ?1", [name.as_str()], hsm_key_row)
 }
@@ -247,7 +243,6 @@ pub fn action(row: &Row<'_>, index: usize) -> Result<Action, StoreError> {
     Action::from_number(action).ok_or_else(|| damaged(format!("table request: action {action}")))
 }
 
-/// A name in a column.
 pub fn name<T: FromStr>(row: &Row<'_>, index: usize) -> Result<T, StoreError> {
     parse(column::<String>(row, index)?.as_str())
 }

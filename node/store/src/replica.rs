@@ -85,7 +85,6 @@ pub trait Journal: Send {
 pub enum ReplicationStatus {
     /// It is not a replica's copy, and its audit log is empty.
     Empty,
-    /// It is a standalone store.
     Standalone,
     /// It is a replica's copy.
     Replica(Position),

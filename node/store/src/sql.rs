@@ -63,7 +63,6 @@ pub fn first<T>(
     rows.next().map_err(sqlite_error)?.map(decode).transpose()
 }
 
-/// A column of a row.
 pub fn column<T: rusqlite::types::FromSql>(row: &Row<'_>, index: usize) -> Result<T, StoreError> {
     row.get(index).map_err(sqlite_error)
 }

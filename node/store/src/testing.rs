@@ -23,15 +23,11 @@ use tally_ports::store::{StoreError, WriteBatch};
 pub struct RowIds {
     /// The tenant that owns the requests.
     pub tenant: Tenant,
-    /// The request IDs.
     pub requests: Vec<RequestId>,
-    /// The limit buckets.
     pub buckets: Vec<BucketId>,
-    /// The peer.
     pub peer: NodeName,
     /// The bundle's digest.
     pub bundle: Digest,
-    /// The token domain.
     pub domain: TokenDomain,
     /// The subject whose card tokens are read.
     pub subject: Subject,
@@ -41,18 +37,14 @@ pub struct RowIds {
     pub import: RequestId,
 }
 
-/// The new value of a cell.
 #[derive(Debug, Clone)]
 pub enum Cell {
     /// The old value.
     Same,
-    /// NULL.
     Null,
-    /// A number.
     Number(i64),
     /// Text, which need not be UTF-8.
     Text(Vec<u8>),
-    /// Bytes.
     Bytes(Vec<u8>),
     /// The value of the same column in another row.
     CopyFromRow(u8),
@@ -67,7 +59,6 @@ pub struct Change {
     pub column: u8,
     /// The row's index.
     pub row: u8,
-    /// The new value.
     pub to: Cell,
 }
 

@@ -26,7 +26,6 @@ use tally_ports::store::tokens::{
     RotationRow, TokenRow, Vault, VaultConflict, VaultWrite,
 };
 
-/// Applies one write.
 pub fn apply(c: &Connection, write: &VaultWrite) -> Result<(), StoreError> {
     match write {
         VaultWrite::PutDomain(new) => domains::put(c, new),

@@ -124,7 +124,6 @@ struct Shared {
 }
 
 impl Writer {
-    /// Starts the thread with its connection.
     pub fn start(
         path: &Path,
         connection: Connection,

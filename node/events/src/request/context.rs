@@ -66,7 +66,6 @@ pub(super) struct RequestContext {
 #[derive(Default)]
 pub(crate) struct ContextCache(HashMap<Request, Arc<RequestContext>>);
 
-/// An intent in the log.
 struct LoggedIntent {
     index: u64,
     time: UnixMillis,

@@ -7,7 +7,6 @@ use tally_domain::{Action, ExactNetwork, Intent, PayloadKind, Scope};
 use tally_policy::{Payout, RiskVerdict, SideEffects};
 use tally_tokenization::actions::CardAction;
 
-/// What a request is for.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum RequestKind {
     /// It moves or authorizes value, or may do so: the node cannot always decode the content.
@@ -20,7 +19,6 @@ pub enum RequestKind {
 }
 
 impl RequestKind {
-    /// Every kind.
     pub const ALL: [Self; 3] = [Self::Payment, Self::Administration, Self::Other];
 
     /// The name in searches.
@@ -78,7 +76,6 @@ pub struct RequestDetails {
     pub payouts: Vec<Payout>,
     /// Its consolidations, allowances, fee and nonce.
     pub side_effects: SideEffects,
-    /// What it is for.
     pub kind: RequestKind,
     /// The exact action, such as `sign_message`, `consolidate` or `import_key`.
     pub operation: String,

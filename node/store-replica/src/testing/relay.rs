@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 
 /// A relay on 127.0.0.1. It ends with the test's process.
 pub struct Relay {
-    /// Its port.
     pub port: u16,
     state: Arc<State>,
 }

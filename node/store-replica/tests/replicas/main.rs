@@ -1,5 +1,5 @@
 //! Replicas of a store on real PostgreSQL servers.
-#![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, missing_docs, reason = "tests fail loudly")]
+#![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, reason = "tests fail loudly")]
 
 mod copies;
 mod failover;
@@ -31,7 +31,6 @@ const NO_STANDBY: Durability = Durability { commit: SynchronousCommit::On, stand
 /// A lease that outlasts any test, so that its owner need not renew it.
 const LONG_LEASE: Duration = Duration::from_secs(600);
 
-/// A replica's machine.
 struct Machine {
     name: &'static str,
     dir: TempDir,

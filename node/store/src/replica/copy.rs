@@ -16,7 +16,6 @@ use tally_ports::store::StoreError;
 /// A summary of one table's contents.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TableDigest {
-    /// Its name.
     pub table: String,
     /// How many rows it has.
     pub rows: u64,
@@ -84,7 +83,6 @@ pub fn key_columns(c: &Connection, table: &str) -> Result<Vec<String>, StoreErro
     Ok(if key.is_empty() { vec!["rowid".into()] } else { key })
 }
 
-/// The result of [`hash_rows`].
 pub struct HashedRows {
     pub rows: u64,
     pub digest: Digest,

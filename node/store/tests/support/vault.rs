@@ -46,7 +46,6 @@ pub fn wrapped(n: u8) -> WrappedKey {
     }
 }
 
-/// A KEK of a domain.
 pub fn kek(n: u8) -> DomainKek {
     DomainKek { object: KekId([n; 16]), kind: KekKind::Sealing }
 }
