@@ -17,16 +17,12 @@ use tally_domain::{ApproverName, ClientId, Digest, EditionRule, RequestId, Tenan
 /// [`ExtendedWindow`], it applies only to the final approval.
 pub const APPROVAL_VALIDITY_MAX_MS: u64 = DAY_MS;
 
-/// The request to be approved.
 #[derive(Debug, Clone, Copy)]
 pub struct ApprovalTarget<'a> {
-    /// Tenant of the request.
     pub tenant: &'a Tenant,
-    /// The request.
     pub request_id: RequestId,
     /// The requesting client. Approvers who operate it cannot approve.
     pub client: &'a ClientId,
-    /// Digest of the client's intent.
     pub intent_digest: Digest,
     /// Digest of the summary that this node displays to approvers, from [`crate::summary_digest`].
     pub summary_digest: Digest,
@@ -48,10 +44,8 @@ pub enum InvalidApproval {
     /// The message is not a valid approval, or the approver did not sign it.
     #[error(transparent)]
     Bad(#[from] BadApproval),
-    /// The approver is not in `groups.toml`.
     #[error("the approver is not in groups.toml of the active bundle")]
     UnknownApprover,
-    /// The approver operates the requesting client.
     #[error("the approver operates the requesting client; another approver must approve")]
     Initiator,
     /// For another cluster, tenant or request.
@@ -63,13 +57,10 @@ pub enum InvalidApproval {
     /// The bundle has changed, and the active one is of edition 1 or 2.
     #[error("the approval was given under another bundle; review the request and approve it again")]
     OtherBundle,
-    /// The approver was shown a different summary.
     #[error("the approver was shown a text that differs from what this node decodes; review the request again")]
     OtherSummary,
-    /// The approval has expired.
     #[error("the approval has expired; the request can be approved again while it is pending")]
     Expired,
-    /// The validity period is too long.
     #[error("the approval is valid for longer than a day; sign one with a shorter validity")]
     TooLong,
     /// A rejection includes a reason, which edition 1 does not allow.
@@ -258,6 +249,5 @@ pub struct ApprovalPath {
     pub rule: String,
     /// The approvals that it requires from each group.
     pub needed: Vec<Quorum>,
-    /// The approvals that are still missing.
     pub missing: Vec<Quorum>,
 }

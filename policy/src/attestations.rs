@@ -14,7 +14,6 @@ use tally_domain::{Coded, Intent, ModelName, RiskProviderName, UnixMillis};
 /// The attestations that accompany a request.
 #[derive(Debug, Clone, Copy)]
 pub enum Attestations<'a> {
-    /// No attestations.
     None,
     /// The attestations in this intent. The decision verifies them.
     FromIntent(&'a Intent),
@@ -43,7 +42,6 @@ pub enum InvalidAttestation {
     /// The attestation lacks the score or verdict that the bundle expects, or has one that the bundle does not know.
     #[error("its score or verdict is missing, or is not allowed by sources.toml")]
     Values,
-    /// The attestation has expired.
     #[error("it expired at {0}")]
     Expired(UnixMillis),
 }
@@ -52,9 +50,7 @@ pub enum InvalidAttestation {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 #[error("a statement of source `{provider}` is needed: {why}")]
 pub struct MissingAttestation {
-    /// The rule.
     pub rule: String,
-    /// The risk provider.
     pub provider: RiskProviderName,
     /// Why its attestation cannot be used.
     pub why: InvalidAttestation,
@@ -177,7 +173,6 @@ pub enum UnjustifiedPermit {
     Condition {
         /// The permit.
         rule: String,
-        /// The condition.
         condition: String,
     },
     /// A forbid must have denied it.

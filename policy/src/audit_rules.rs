@@ -39,22 +39,18 @@ impl AuditBundle {
         }
     }
 
-    /// See [`Bundle::digest`].
     pub fn digest(&self) -> Digest {
         self.0.digest()
     }
 
-    /// See [`Bundle::header`].
     pub fn header(&self) -> &Header {
         self.0.header()
     }
 
-    /// See [`Bundle::edition`].
     pub fn edition(&self) -> Edition {
         self.0.edition()
     }
 
-    /// See [`Bundle::roster`].
     pub fn roster(&self) -> &Roster {
         self.0.roster()
     }

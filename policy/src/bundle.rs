@@ -101,9 +101,7 @@ pub type Files = BTreeMap<String, Vec<u8>>;
 /// anyone can review.
 pub const FILES_MAX: usize = 256;
 
-/// The file of rules.
 pub const POLICY: &str = "policy.cedar";
-/// The file of assets.
 pub const ASSETS: &str = "assets.toml";
 /// The file of nodes, clients and admins.
 pub const ROSTER: &str = "roster.toml";
@@ -111,7 +109,6 @@ pub const ROSTER: &str = "roster.toml";
 pub const BUNDLE: &str = "bundle.toml";
 /// The file of velocity limits.
 pub const LIMITS: &str = "limits.toml";
-/// The file of prices.
 pub const PRICES: &str = "prices.toml";
 /// The file of approvers and their groups.
 pub const GROUPS: &str = "groups.toml";

@@ -22,23 +22,16 @@ use tally_domain::{Account, BucketId, Charge, Digest, EditionRule, LimitId, Text
 pub enum OverLimit {
     /// The amount exceeds the limit's whole budget.
     #[error("the request takes more than limit `{limit}` ever allows")]
-    Amount {
-        /// The limit.
-        limit: LimitId,
-    },
+    Amount { limit: LimitId },
     /// The amount that the request moves is not known.
     #[error(
         "limit `{limit}` counts amounts, and what the request moves is not known; a limit for action `sign` alone \
          would not match"
     )]
-    Unknown {
-        /// The limit.
-        limit: LimitId,
-    },
+    Unknown { limit: LimitId },
     /// The limit counts in a currency, and the request moves an asset that has no price.
     #[error("limit `{limit}` counts in a currency, and prices.toml has no price for {asset}")]
     Unpriced {
-        /// The limit.
         limit: LimitId,
         /// The asset's symbol.
         asset: String,
@@ -59,7 +52,6 @@ pub enum OverLimit {
 }
 
 impl OverLimit {
-    /// The limit.
     pub fn limit(&self) -> &LimitId {
         match self {
             Self::Amount { limit }

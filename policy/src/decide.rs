@@ -48,13 +48,11 @@ const UNKNOWN_INSTRUCTION: &str = "unknown";
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(clippy::large_enum_variant, reason = "decisions are not stored in bulk")]
 pub enum Decision {
-    /// The request is permitted.
     Permit {
         /// The rule that permits it. If several movements or transfers are permitted by different rules, their IDs are
         /// joined by `,`.
         rule: String,
     },
-    /// The request is denied.
     Deny(Denial),
     /// The request is pending approval. Every requirement must be met, by collecting the approvals of any one of the
     /// rules that it lists. A request with several movements or transfers can have several requirements.
@@ -64,11 +62,9 @@ pub enum Decision {
 /// A [`Decision`] without its details. A greater one is more permissive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DecisionKind {
-    /// The request is denied.
     Deny,
     /// The request is pending approval.
     NeedsApproval,
-    /// The request is permitted.
     Permit,
 }
 
@@ -93,7 +89,6 @@ pub struct Denial {
     pub reason: Reason,
     /// The action that the rules did not permit, such as `sign_allowance`.
     pub action: Option<String>,
-    /// Rules that forbid it.
     pub forbidden_by: Vec<String>,
     /// Permits that are for this client, action and key, with the first condition that does not hold. Those that met
     /// the most conditions come first.

@@ -65,7 +65,6 @@ pub enum Direction {
 /// Who loses the freeze and veto rights that a change revokes. This decides who may veto the change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum RevokedFrom {
-    /// The clients themselves.
     Clients,
     /// The console user that the change's `item` names.
     OneUser,
@@ -73,17 +72,14 @@ enum RevokedFrom {
     Users,
 }
 
-/// One change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Change {
     /// Whether the change is restrictive or permissive.
     pub direction: Direction,
-    /// The file that it is in.
     pub file: String,
     /// The name of the rule, limit, list, client, approver, group or admin. Empty if the change concerns the whole
     /// file.
     pub item: String,
-    /// A description of the change.
     pub description: Text,
     /// The previous rule, limit or key, if there was one.
     pub before: Option<String>,

@@ -33,7 +33,6 @@ pub struct AssetSummary {
 /// The entries of one list that a search has found.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListMatches {
-    /// The list's name.
     pub name: String,
     /// Whether only `forbid` rules use the list.
     pub is_deny_list: bool,
@@ -48,9 +47,7 @@ pub struct ListMatches {
 /// An approver or console user from `groups.toml`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ApproverSummary {
-    /// The name.
     pub name: ApproverName,
-    /// The user's groups.
     pub groups: BTreeSet<String>,
     /// The clients that the user operates.
     pub clients: BTreeSet<ClientId>,

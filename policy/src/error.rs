@@ -16,18 +16,15 @@ use tally_domain::{Coded, Text, coded};
 /// An error in a bundle. The author can fix every kind except [`Problem::Internal`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BundleError {
-    /// The file, by its path in the bundle.
     pub file: String,
     /// Where in the file; none when it is about the file as a whole.
     pub location: Option<SourceLocation>,
-    /// The cause.
     pub problem: Problem,
 }
 
 /// A position in a text file, both counted from 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SourceLocation {
-    /// Line.
     pub line: usize,
     /// Column, in characters.
     pub column: usize,

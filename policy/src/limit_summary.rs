@@ -4,16 +4,13 @@ use crate::bundle::actions::{self, RuleAction};
 use crate::bundle::{Bundle, GroupBy, Limit};
 use tally_domain::{Currency, LimitId};
 
-/// A limit of a bundle.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LimitSummary {
-    /// Its id.
     pub id: LimitId,
     /// The budget of each limit bucket within the window, in the asset's smallest units or as a number of operations.
     pub max: u128,
     /// The asset's decimal places: with 6, a `max` of 1,500,000 means 1.5. `None` if the limit counts operations.
     pub decimals: Option<u8>,
-    /// The window, in milliseconds.
     pub window_ms: u64,
     /// The limit's scope, as fields of `limits.toml` and their values.
     pub scope: Vec<(&'static str, String)>,

@@ -10,7 +10,6 @@ use tally_domain::facts::{
 };
 use tally_domain::{DerivationPath, Digest};
 
-/// One payment.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Payout {
     /// The symbol that `assets.toml` gives the asset, or a currency's code.

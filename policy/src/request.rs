@@ -17,13 +17,10 @@ use tally_domain::{
 pub struct DecisionRequest<'a> {
     /// The client that signed the intent.
     pub client: &'a ClientId,
-    /// The key.
     pub key: &'a KeyName,
-    /// The requested action.
     pub action: PolicyAction<'a>,
     /// The risk providers' attestations about the request.
     pub attestations: Attestations<'a>,
-    /// Whether the client asks for approval.
     pub ask_approval: bool,
 }
 
@@ -36,7 +33,6 @@ pub enum PolicyAction<'a> {
     CreateKey(&'a KeySpec),
     /// Import a threshold key with this specification. The text identifies the wallet to approvers.
     ImportKey(&'a KeySpec, &'a str),
-    /// Create an HSM key with this specification.
     CreateHsmKey(&'a ExactHsmKeySpec),
     /// Import an HSM key with this specification. The digest is the public key's fingerprint, which only approvers see.
     ImportHsmKey(&'a ExactHsmKeySpec, Digest),
@@ -62,7 +58,6 @@ pub enum PolicyAction<'a> {
     Export(ExportFacts<'a>),
     /// Manage a token domain. The request's key names the domain.
     ManageDomain(DomainFacts<'a>, DomainDetail<'a>),
-    /// Freeze this scope.
     Freeze(&'a Scope),
     /// Lift these freezes, which have this scope.
     Unfreeze(&'a Scope, &'a BTreeSet<FreezeName>),
@@ -77,9 +72,7 @@ pub enum DomainDetail<'a> {
     None,
     /// The version of the key that is retired.
     Version(u32),
-    /// The settings of a new domain.
     Settings {
-        /// The home node.
         home: &'a NodeName,
         /// Whether a card keeps its token.
         reuse: Reuse,

@@ -21,7 +21,6 @@ pub struct RiskVerdict {
     pub provider: String,
     /// Its verdict. Without one and without a score, the request has no valid attestation from it.
     pub verdict: Option<String>,
-    /// Its score.
     pub score: Option<u32>,
     /// Whether the verdict comes from the built-in provider, so that its meaning is known.
     pub built_in: bool,

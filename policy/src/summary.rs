@@ -37,7 +37,6 @@ use wording::wording;
 pub struct ApprovalText {
     /// The text, line by line.
     pub text: String,
-    /// Its digest.
     pub digest: Digest,
 }
 

@@ -16,7 +16,6 @@ use tally_domain::{ApproverName, ClientId};
 pub struct UnsatisfiableQuorum {
     /// The permit.
     pub rule: String,
-    /// The requesting client.
     pub client: ClientId,
     /// The approvals that the permit requires from one group.
     pub required: Quorum,

@@ -25,7 +25,6 @@ const ABI_MAX_BYTES: usize = 256 * 1024;
 /// The maximum size of call data that is decoded, because approvers are shown all of it.
 const CALL_MAX_BYTES: usize = 16 * 1024;
 
-/// ABIs by name.
 pub(super) type Abis = BTreeMap<String, Abi>;
 
 /// The functions of a contract by selector. A function that cannot be decoded maps to the reason.
@@ -35,7 +34,6 @@ pub(crate) struct Abi(pub(super) BTreeMap<[u8; 4], Result<Function, String>>);
 /// A function whose arguments can be decoded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Function {
-    /// Its name.
     pub name: String,
     /// The name that is unique within the contract. It includes the parameter types if the function is overloaded.
     pub unique_name: String,
@@ -55,7 +53,6 @@ pub(crate) fn name_from_path(path: &str) -> Option<String> {
     valid_name(path.strip_prefix("abi/")?.strip_suffix(".json")?)
 }
 
-/// All ABIs of a bundle.
 pub(super) fn load_all(files: &BTreeMap<String, Vec<u8>>) -> Result<Abis, BundleError> {
     let named = files.keys().filter_map(|path| Some((path, name_from_path(path)?)));
     named.map(|(path, name)| Ok((name, Abi::load(path, parse::text(files, path)?)?))).collect()

@@ -21,7 +21,6 @@ pub(crate) const EXPORT: &str = "export";
 /// The `action` of a limit that counts the fees of all transactions. Rules have no such action.
 pub const FEE: &str = "fee";
 
-/// The properties of an action.
 pub struct RuleAction {
     /// The name in rules and limits.
     pub name: &'static str,

@@ -48,7 +48,6 @@ impl Admins {
         self.keyless.values().next().cloned().map_or(Ok(()), Err)
     }
 
-    /// The admins' names.
     pub fn names(&self) -> BTreeSet<&str> {
         self.keys.values().map(|(name, _)| name.as_str()).collect()
     }

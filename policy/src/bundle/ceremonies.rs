@@ -14,13 +14,11 @@ use toml::Spanned;
 /// The ceremony that a key must go through.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Ceremony {
-    /// The digest of the script.
     pub script: Digest,
     /// The outcome, once the admins have accepted it.
     pub closed: Option<ClosedCeremony>,
 }
 
-/// The outcome of a ceremony.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClosedCeremony {
     /// The digest of the transcript's closing record.
@@ -74,7 +72,6 @@ impl fmt::Display for Ceremony {
 }
 
 impl Bundle {
-    /// The key's ceremony, if `ceremonies.toml` names the key.
     pub fn ceremony(&self, key: &KeyName) -> Option<&Ceremony> {
         self.ceremonies.get(key)
     }

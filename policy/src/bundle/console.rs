@@ -47,7 +47,6 @@ pub struct Console {
     pub(crate) declared_urls: BTreeMap<NodeName, String>,
 }
 
-/// A passkey and its holder.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EnrolledPasskey {
     /// The holder, who is listed in `groups.toml`.
@@ -56,7 +55,6 @@ pub struct EnrolledPasskey {
     pub admin: bool,
     /// A human-readable name for the device.
     pub label: String,
-    /// The passkey.
     pub passkey: Passkey,
 }
 

@@ -14,7 +14,6 @@ const KEY_FORM: &str = "`ed25519:` and 64 hex digits";
 /// The maximum total of approvers and groups, because a human has to read the file.
 const ROWS_MAX: usize = 1_000;
 
-/// The approvers and their groups.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Groups {
     approvers: BTreeMap<ApproverName, Approver>,
@@ -132,7 +131,6 @@ impl Groups {
         self.keyless.values().next().cloned().map_or(Ok(()), Err)
     }
 
-    /// The groups that an approver belongs to.
     pub fn groups_containing(&self, approver: &ApproverName) -> BTreeSet<String> {
         self.groups.iter().filter(|(_, members)| members.contains(approver)).map(|(name, _)| name.clone()).collect()
     }
@@ -153,7 +151,6 @@ impl Groups {
         self.approvers.get(name)
     }
 
-    /// All approvers.
     pub(crate) fn approvers(&self) -> impl Iterator<Item = (&ApproverName, &Approver)> {
         self.approvers.iter()
     }

@@ -47,7 +47,6 @@ const MAX_FORM: &str = "whole units in quotes, such as \"2_000_000\" or \"0.5\",
 /// A velocity limit. A scope field that is not set matches every value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Limit {
-    /// The limit's name.
     pub id: LimitId,
     /// The requests that it counts.
     pub scope: Scope,
@@ -202,7 +201,6 @@ struct LimitToml {
     by: Vec<Spanned<String>>,
 }
 
-/// Reads the file.
 pub(super) fn load(file: &str, text: &str, definitions: &Definitions<'_>) -> Result<Vec<Limit>, BundleError> {
     let source = Source { file, text };
     let rows: LimitsToml = parse::toml(file, text)?;

@@ -20,18 +20,14 @@ use tally_domain::account::Agent;
 use tally_domain::roster::Roster;
 use tally_domain::{Account, EditionRule};
 
-/// Lists by name.
 pub(crate) type Lists = BTreeMap<String, BTreeSet<ListEntry>>;
 
-/// The names of payees.
 pub(crate) type PayeeNames = BTreeMap<ListEntry, String>;
 
-/// An entry of a list.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ListEntry {
     /// An address, in the form that facts use.
     Address(String),
-    /// A bank account.
     Account(Account),
 }
 
@@ -53,7 +49,6 @@ pub(crate) fn name_from_path(path: &str) -> Option<String> {
     valid_name(path.strip_prefix("lists/")?.strip_suffix(".txt")?)
 }
 
-/// Loads all lists of a bundle.
 pub(crate) fn load_all(files: &BTreeMap<String, Vec<u8>>, warnings: &Warnings) -> Result<Lists, BundleError> {
     let mut lists = Lists::new();
     for (path, name) in files.keys().filter_map(|path| Some((path, name_from_path(path)?))) {

@@ -17,7 +17,6 @@ const OTHER_KEY: &str = "";
 /// The key that pays. A bundle does not know the tenants of keys, so the caller says whose it is.
 #[derive(Debug, Clone, Copy)]
 pub struct Payer<'a> {
-    /// The key.
     pub key: &'a KeyName,
     /// Its tenant. Without one, a name counts only if it does for every tenant.
     pub tenant: Option<&'a Tenant>,

@@ -27,7 +27,6 @@ const RENT_PER_BYTE_LOWEST: u64 = 696;
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Networks(BTreeMap<String, KeyNetwork>);
 
-/// The network settings of one key.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct KeyNetwork {
     /// The CAIP-2 chain ID.

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use tally_domain::ids::NAME_MAX_BYTES;
 use toml::Spanned;
 
-/// A file's text.
 pub fn text<'a>(files: &'a BTreeMap<String, Vec<u8>>, path: &str) -> Result<&'a str, BundleError> {
     let content = files.get(path).ok_or_else(|| BundleError::in_file(path, Problem::Missing))?;
     std::str::from_utf8(content).map_err(|_| BundleError::in_file(path, Problem::NotUtf8))

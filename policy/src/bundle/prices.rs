@@ -36,7 +36,6 @@ impl Price {
 /// The contents of `prices.toml`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Prices {
-    /// The currency of all prices.
     pub currency: Currency,
     /// When the admins say that they took the prices. No decision depends on it.
     pub as_of: UnixMillis,

@@ -18,7 +18,6 @@ const EXPONENT_MIN: u32 = 65_537;
 
 const TIME_FORM: &str = "a UTC timestamp such as 2026-11-21T12:00:00Z";
 
-/// The recipients by name.
 pub(crate) type Recipients = BTreeMap<RecipientName, Recipient>;
 
 /// A party to which cards may be exported, with its RSA encryption key.
@@ -60,7 +59,6 @@ impl Coded for Recipient {
 }
 
 impl Bundle {
-    /// The export recipient with this name.
     pub fn recipient(&self, name: &RecipientName) -> Option<&Recipient> {
         self.recipients.get(name)
     }

@@ -51,10 +51,8 @@ const RESERVED_NAMES: [&str; 25] = [
 /// The records of the signing actions that edition 3 adds. These names are reserved from that edition on.
 pub(super) const LATER_RECORDS: [&str; 4] = ["delegation", "jwt", "reserves", "trial"];
 
-/// The risk providers by name.
 pub(crate) type RiskProviders = BTreeMap<RiskProviderName, RiskProvider>;
 
-/// A risk provider.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RiskProvider {
     /// The provider's public keys, indexed by their text form.

@@ -29,7 +29,6 @@ pub const EARLIER_MAX: usize = 256;
 /// The file as written, with the positions of its values.
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
-#[allow(missing_docs, reason = "the fields are the keys of `roster.toml`")]
 pub struct RosterToml {
     cluster: Spanned<String>,
     /// Groups that may have no client yet.
@@ -81,7 +80,6 @@ pub(crate) struct RosterFile {
 /// One `[[node]]` table as written.
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
-#[allow(missing_docs, reason = "the fields are the keys of `roster.toml`")]
 pub struct NodeToml {
     pub name: Spanned<String>,
     pub role: Spanned<String>,
@@ -110,7 +108,6 @@ pub fn read_roster(text: &str) -> Result<Roster, BundleError> {
     load(super::ROSTER, text).map(|loaded| loaded.roster)
 }
 
-/// Reads the file.
 pub(crate) fn load(file: &str, text: &str) -> Result<RosterFile, BundleError> {
     let rows: RosterToml = parse::toml(file, text)?;
     let mut reader = Reader { source: Source { file, text }, seen: BTreeSet::new() };

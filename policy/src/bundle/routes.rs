@@ -8,11 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::{EditionRule, RouteName};
 use tally_routes::{BadRoute, Route, is_template_path, parse_routes};
 
-/// The routes by name.
 pub(crate) type Routes = BTreeMap<RouteName, Route>;
 
 impl Bundle {
-    /// The route with this name.
     pub fn route(&self, name: &RouteName) -> Option<&Route> {
         self.routes.get(name)
     }

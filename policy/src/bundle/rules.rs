@@ -84,9 +84,7 @@ pub(crate) struct Rules {
     conditions: Conditions,
 }
 
-/// A rule.
 pub struct Rule {
-    /// Its name.
     pub id: String,
     /// Whether it permits or forbids.
     pub effect: Effect,
@@ -319,7 +317,6 @@ impl Rule {
             .collect()
     }
 
-    /// The lists that it names.
     pub fn lists(&self) -> Vec<&str> {
         self.entities("List")
     }

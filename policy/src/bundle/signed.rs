@@ -79,7 +79,6 @@ impl SignedBundle {
         Ok(Self { envelope, header })
     }
 
-    /// The envelope as bytes.
     pub fn to_bytes(&self) -> Vec<u8> {
         self.envelope.encode_to_vec()
     }

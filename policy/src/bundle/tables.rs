@@ -13,21 +13,15 @@ pub struct Table {
     pub key: &'static str,
 }
 
-/// Policy admins.
 pub const ADMIN: Table = Table { file: ROSTER, kind: "admin", key: "name" };
-/// Approvers.
 pub const APPROVER: Table = Table { file: GROUPS, kind: "person", key: "name" };
 pub(crate) const CEREMONY: Table = Table { file: CEREMONIES, kind: "key", key: "name" };
-/// Clients.
 pub const CLIENT: Table = Table { file: ROSTER, kind: "client", key: "id" };
-/// Approver groups.
 pub const GROUP: Table = Table { file: GROUPS, kind: "group", key: "name" };
 pub(crate) const LIMIT: Table = Table { file: LIMITS, kind: "limit", key: "id" };
-/// Enrolled passkeys.
 pub const PASSKEY: Table = Table { file: CONSOLE, kind: "passkey", key: "id" };
 pub(crate) const PROVIDER: Table = Table { file: SOURCES, kind: "source", key: "name" };
 pub(crate) const RECIPIENT: Table = Table { file: RECIPIENTS, kind: "recipient", key: "name" };
 /// Routes of forwards.
 pub const ROUTE: Table = Table { file: ROUTES, kind: "route", key: "name" };
-/// Console views.
 pub const VIEW: Table = Table { file: CONSOLE, kind: "view", key: "group" };

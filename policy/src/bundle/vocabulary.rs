@@ -167,7 +167,6 @@ impl Vocabulary {
         uid(&self.action, name)
     }
 
-    /// Whether the schema has this action.
     pub(crate) fn has_action(&self, name: &str) -> bool {
         self.schema.actions().any(|action| *action == self.action(name))
     }

@@ -41,7 +41,6 @@ impl Warnings {
         }
     }
 
-    /// The collected warnings.
     pub fn into_vec(self) -> Vec<BundleError> {
         self.found.into_inner()
     }

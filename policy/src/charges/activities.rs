@@ -20,18 +20,27 @@ pub(super) struct Activity<'a> {
 }
 
 pub(super) enum Outflow<'a> {
-    /// Nothing of value.
     Nothing,
     /// This many cards of a token domain. They move no value.
     Cards(u32),
     /// An amount that a forward charges to a card.
     CardCharge(CardAmount),
     /// Something unknown, which may be of any value.
-    Unknown { to: &'a str },
-    /// An amount of an asset.
-    Asset { symbol: &'a str, decimals: u8, amount: Amount, to: &'a str },
+    Unknown {
+        to: &'a str,
+    },
+    Asset {
+        symbol: &'a str,
+        decimals: u8,
+        amount: Amount,
+        to: &'a str,
+    },
     /// A fee, which has no payee.
-    Fee { symbol: &'a str, decimals: u8, amount: Amount },
+    Fee {
+        symbol: &'a str,
+        decimals: u8,
+        amount: Amount,
+    },
     /// A fee in a coin that the bundle does not list. It exceeds a limit on the value of all fees.
     UnlistedFee,
 }

@@ -36,7 +36,6 @@ pub fn outflows<'a>(bundle: &'a Bundle, request: &DecisionRequest<'a>) -> Vec<Ou
 pub struct Worth {
     /// The sum, rounded up to the currency's smallest unit.
     pub amount: String,
-    /// The currency of the prices.
     pub currency: Currency,
     /// When the admins took the prices.
     pub as_of: UnixMillis,

@@ -103,7 +103,6 @@ pub(super) fn changes(active: &Bundle, next: &Bundle, rights: &ProtectiveRights<
     all
 }
 
-/// Whether the passkey can approve requests or sign bundles.
 pub(super) fn can_approve_or_sign(bundle: &Bundle, passkey: &EnrolledPasskey) -> bool {
     passkey.admin || !bundle.groups.groups_containing(&passkey.user).is_empty()
 }

@@ -15,7 +15,6 @@ const ADDRESS_CHANGES_MAX: usize = 100;
 /// A known payee's name is given to another address or account. Invoice fraud works this way.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct AddressChange {
-    /// The payee's name.
     pub name: String,
     /// The addresses that lose the name, as text. Empty if the payee gets an additional address.
     pub from: String,

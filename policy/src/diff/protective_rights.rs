@@ -16,7 +16,6 @@ use tally_domain::{ApproverName, ClientId, Edition, EditionRule};
 /// A client that may lose the right to freeze or veto.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RevokedRight {
-    /// The client.
     pub client: ClientId,
     /// `freeze` or `veto_policy`.
     pub action: &'static str,

@@ -49,8 +49,5 @@ pub enum CoverageGap {
         "is for `sign` with the method \"consolidate\", but sweeps from the deposit paths of key {key} to its treasury \
          are the action `consolidate`; add a permit for that action"
     )]
-    SweepMethod {
-        /// The key.
-        key: String,
-    },
+    SweepMethod { key: String },
 }

@@ -6,7 +6,6 @@ use tally_domain::Coded;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 #[non_exhaustive]
 pub enum Lockout {
-    /// The bundle removes all admins.
     #[error("the bundle would lock the admins out: it names none; add `[[admin]]` and `admins_needed` to roster.toml")]
     NoAdmins,
     /// Too few admins have key files, and passkeys cannot sign at enough consoles.
@@ -18,7 +17,6 @@ pub enum Lockout {
     TooFewConsoles {
         /// The number of admins who could sign.
         able: usize,
-        /// The number required.
         needed: usize,
     },
     /// The bundle keeps passkeys under settings that their devices do not match.
@@ -30,7 +28,6 @@ pub enum Lockout {
     AlteredPasskeys {
         /// The number of admins who could sign.
         able: usize,
-        /// The number required.
         needed: usize,
     },
     /// The admins could sign, but nobody could send the result to a node.

@@ -7,7 +7,6 @@ use tally_domain::{Coded, Edition, Phrase, phrase};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 #[non_exhaustive]
 pub enum Problem {
-    /// A required file is missing.
     #[error("the file is missing; a bundle has policy.cedar, assets.toml, roster.toml, bundle.toml and lists/*.txt")]
     Missing,
     /// A file that does not belong in a bundle.
@@ -27,16 +26,11 @@ pub enum Problem {
         /// The limit, in bytes or items according to `what`.
         limit: usize,
     },
-    /// Not text.
     #[error("the file is not UTF-8 text; save it as UTF-8")]
     NotUtf8,
     /// Not TOML, or a field that is unknown, missing or of another type.
     #[error("{message}")]
-    Toml {
-        /// The TOML parser's message.
-        message: String,
-    },
-    /// Not a contract's ABI.
+    Toml { message: String },
     #[error("this is not a valid Solidity contract ABI: {message}")]
     Abi {
         /// The JSON parser's message.
@@ -45,12 +39,10 @@ pub enum Problem {
     /// Cedar cannot read the rule, or it does not fit the schema.
     #[error("{message}{advice}", advice = help.as_deref().map(|h| format!("; {h}")).unwrap_or_default())]
     Cedar {
-        /// Cedar's message.
         message: String,
         /// Cedar's suggested fix, if any.
         help: Option<String>,
     },
-    /// A rule with `?principal` or `?resource`.
     #[error("the rule is a template; write out the principal and the resource")]
     Template,
     /// A rule without a name.
@@ -61,10 +53,7 @@ pub enum Problem {
         "unknown annotation `@{name}`; the supported annotations are @id, @description and, on a permit, @approvals \
          and @approval_window"
     )]
-    UnknownAnnotation {
-        /// Its name.
-        name: String,
-    },
+    UnknownAnnotation { name: String },
     /// A rule has an approval window that would have no effect.
     #[error("@approval_window requires {needs}")]
     ApprovalWindow {
@@ -79,7 +68,6 @@ pub enum Problem {
     UnknownName {
         /// The kind of name, such as a list, a group or an asset.
         what: &'static str,
-        /// The name.
         name: String,
         /// A hint that says where valid names are defined.
         known: &'static str,
@@ -89,36 +77,25 @@ pub enum Problem {
         "there is no node `{name}`; nodes are defined in roster.toml, so passkey signatures from this console URL are \
          not accepted"
     )]
-    UnknownConsoleNode {
-        /// The node's name.
-        name: String,
-    },
+    UnknownConsoleNode { name: String },
     /// The bundle's edition is newer than this software supports.
     #[error("the policy uses bundle edition {edition}, but this program supports up to {known}; upgrade this program")]
     NewerEdition {
-        /// The bundle's edition.
         edition: u32,
         /// The newest supported edition.
         known: Edition,
     },
     /// A field that edition 1 does not have.
     #[error("`{field}` requires bundle edition 2; write `edition = 2` in bundle.toml once every node supports it")]
-    FieldNeedsEditionTwo {
-        /// The field.
-        field: &'static str,
-    },
+    FieldNeedsEditionTwo { field: &'static str },
     /// A setting of `bundle.toml` that editions 1 and 2 do not have.
     #[error("`{field}` requires bundle edition 3; write `edition = 3` in bundle.toml once every node supports it")]
-    SettingNeedsEditionThree {
-        /// The setting.
-        field: &'static str,
-    },
+    SettingNeedsEditionThree { field: &'static str },
     /// An IBAN that is not valid in any country.
     #[error("`{given}` is not a valid IBAN: {why}")]
     Iban {
         /// The IBAN as written.
         given: String,
-        /// Why it is invalid.
         why: Box<BadIban>,
     },
     /// An account in a non-canonical form, which no request uses.
@@ -146,10 +123,7 @@ pub enum Problem {
         number = u32::from(*character),
         remedy = odd(*character).1
     )]
-    ConfusableCharacter {
-        /// The character.
-        character: char,
-    },
+    ConfusableCharacter { character: char },
     /// Lines end in bare carriage returns, which most programs do not recognize. A comment would swallow the rest of
     /// the file.
     #[error(
@@ -161,10 +135,7 @@ pub enum Problem {
         "`{given}` has a typing error: its mixed-case checksum (EIP-55) does not match; copy the address again, or \
          write it in lower case if you are sure of each digit"
     )]
-    Checksum {
-        /// The address.
-        given: String,
-    },
+    Checksum { given: String },
     /// A value that never matches because it is not in canonical form.
     #[error("`{given}` never matches: this {what} is written `{written}`")]
     NonCanonical {
@@ -243,7 +214,6 @@ pub enum Problem {
     /// A field that would have to equal two literals.
     #[error("`{field}` is never both `{one}` and `{other}`, so this condition never holds; use `||` to match either")]
     Contradiction {
-        /// The field.
         field: Box<str>,
         /// The first literal.
         one: Box<str>,
@@ -279,10 +249,7 @@ pub enum Problem {
     },
     /// A limit that no request can count against.
     #[error("this limit never applies: {why}")]
-    NeverApplies {
-        /// The reason.
-        why: Phrase,
-    },
+    NeverApplies { why: Phrase },
     /// More than one name for one payee.
     #[error(
         "this payee is called `{name}` here and `{other}` elsewhere; approvers see a single name, so use the same \
@@ -291,7 +258,6 @@ pub enum Problem {
     ConflictingPayeeNames {
         /// The name here.
         name: String,
-        /// The other one.
         other: String,
     },
     /// A second payee where a name is expected.
@@ -360,7 +326,6 @@ pub enum Problem {
          the processor's `secret_file` in node.toml, which a template reads as the placeholder `processor.secret`"
     )]
     KeyInRoute {
-        /// The route.
         route: String,
         /// The name of the member, header or query parameter.
         place: String,
@@ -371,7 +336,6 @@ pub enum Problem {
          limit for each currency, or remove the currency from the route"
     )]
     UnlimitedCurrency {
-        /// The route.
         route: String,
         /// The currencies without a limit.
         currencies: String,
@@ -393,10 +357,7 @@ pub enum Problem {
         "asset `{value}` appears twice; remove one, or if a native coin and a contract share one balance, name the \
          contract in the coin's entry with `also = \"0x...\"` and `also_decimals`"
     )]
-    DuplicateAsset {
-        /// The asset.
-        value: String,
-    },
+    DuplicateAsset { value: String },
     /// A rule that could detect whether an attestation is present.
     #[error(
         "a rule cannot test whether an attestation is present, nor use `context` as a whole; read a field such as \
@@ -417,7 +378,6 @@ pub enum Problem {
     Duplicate {
         /// The kind of item.
         what: &'static str,
-        /// The repeated value.
         value: String,
     },
     /// A forbid with approvals. Only permits can require approval.
@@ -432,17 +392,13 @@ pub enum Problem {
          denied; only signing, `reveal`, `forward`, `export`, `unfreeze`, and the administration of keys, KEKs and \
          token domains can require approval"
     )]
-    ApprovalsUnsupported {
-        /// The action.
-        action: String,
-    },
+    ApprovalsUnsupported { action: String },
     /// A rule requires approval for an action that can wait for it only in a later edition.
     #[error(
         "the rule has @approvals but names action `{action}`, which cannot wait for approval in this edition; set \
          `edition = {edition}` in bundle.toml"
     )]
     ApprovalsNeedEdition {
-        /// The action.
         action: String,
         /// The first edition in which the action can wait.
         edition: u32,
@@ -452,17 +408,13 @@ pub enum Problem {
         "the rule has @approvals but names action `{action}`; a freeze or a veto is an emergency stop and cannot wait \
          for approval in any edition, so permit it in a separate rule without @approvals"
     )]
-    ProtectionWithApprovals {
-        /// The action.
-        action: String,
-    },
+    ProtectionWithApprovals { action: String },
     /// A rule requires more approvals from a group than the group has members.
     #[error(
         "group `{group}` has {persons} approvers, fewer than the {needed} that the rule needs; add approvers or \
          require fewer"
     )]
     GroupTooSmall {
-        /// The group.
         group: String,
         /// The number of approvals that the rule requires.
         needed: usize,
@@ -482,12 +434,7 @@ pub enum Problem {
     #[error(
         "`{person}` is in `{group}`, which requires device-bound passkeys, but this one is synced; enrol a security key"
     )]
-    SyncedPasskey {
-        /// The person.
-        person: String,
-        /// The group.
-        group: String,
-    },
+    SyncedPasskey { person: String, group: String },
     /// An approver or admin without a key.
     #[error("`{name}` has no keys; add at least one")]
     NoKeys {
@@ -517,10 +464,7 @@ pub enum Problem {
         "`max` has more than the {decimals} decimals that the asset is counted in, or exceeds the maximum \
          (2^128 of its smallest units); use a smaller number or fewer decimals"
     )]
-    MaxOutOfRange {
-        /// The asset's decimals.
-        decimals: u8,
-    },
+    MaxOutOfRange { decimals: u8 },
     /// A test case specifies no action, or more than one.
     #[error(
         "a policy test case must have exactly one of `transfer`, `spend`, `allowance`, `call`, `typed_data`, \
@@ -541,10 +485,7 @@ pub enum Problem {
     },
     /// A chain without a native coin, so that its fees cannot be expressed.
     #[error("chain `{chain}` has assets but no native coin, in which fees are paid; add one without a contract")]
-    NoNativeCoin {
-        /// The chain.
-        chain: String,
-    },
+    NoNativeCoin { chain: String },
     /// A bug in this crate.
     #[error("the bundle could not be loaded ({what}); this is a bug, please report it")]
     Internal {

@@ -11,10 +11,7 @@ use tally_domain::{ClusterId, Coded, Digest, Edition, EditionRule, Text, UnixMil
 pub enum BundleVerifyError {
     /// The input is too large to be a signed bundle.
     #[error("the signed bundle is larger than {limit} bytes; check that this is the right file, or shorten its lists")]
-    Oversized {
-        /// The limit.
-        limit: usize,
-    },
+    Oversized { limit: usize },
     /// The signed bundle exceeds the size limit of its own edition, or of its predecessor's.
     #[error(
         "with its signatures, the bundle has {bytes} bytes, but bundle edition {edition} allows {limit}; shorten its lists{}",
@@ -23,12 +20,10 @@ pub enum BundleVerifyError {
     TooLarge {
         /// The size of the signed bundle.
         bytes: usize,
-        /// The limit.
         limit: usize,
         /// The edition whose limit applies.
         edition: Edition,
     },
-    /// The encoding is not canonical.
     #[error("this is not a signed bundle: the envelope has the wrong type or a non-canonical encoding")]
     NotCanonical,
     /// A layout that this version does not know.
@@ -52,7 +47,6 @@ pub enum BundleVerifyError {
     TooFewSignatures {
         /// The number of distinct admins who have signed.
         have: usize,
-        /// The number required.
         need: usize,
     },
     /// Nobody may sign.
@@ -80,13 +74,8 @@ pub enum BundleVerifyError {
          `ecdsa_engine = \"native\"`, which requires `edition = 3`"
     )]
     LegacyEngine,
-    /// The bundle has expired.
     #[error("the bundle expired at {not_after}; sign a new one")]
-    Expired {
-        /// The expiry time.
-        not_after: UnixMillis,
-    },
-    /// The bundle is not valid yet.
+    Expired { not_after: UnixMillis },
     #[error("the bundle is not valid before {not_before}; wait, or check the clock")]
     NotYetValid {
         /// The start of the validity period.
@@ -117,7 +106,6 @@ pub enum BundleVerifyError {
     Validity {
         /// The length of the validity period.
         ms: u64,
-        /// The limit.
         most_ms: u64,
     },
     /// The bundle has the same version as the active one, but a different digest.
@@ -134,7 +122,6 @@ pub enum BundleVerifyError {
     /// A version before the active one.
     #[error("the bundle has version {version}, but {active} is active; nodes never downgrade, so use a higher version")]
     Downgraded {
-        /// Its version.
         version: u64,
         /// The active version.
         active: u64,
@@ -148,29 +135,20 @@ pub enum BundleVerifyError {
          be at most {VERSION_STEP_MAX} above version {active_version}, or {LARGE_VERSION_STEP_MAX} with `edition = 5`"
     )]
     BrokenChain {
-        /// Its version.
         version: u64,
-        /// The active version.
         active_version: u64,
         /// The digest of the active one.
         active: Digest,
     },
-    /// The bundle is for another cluster.
     #[error("the bundle is for cluster `{found}`, not `{expected}`")]
     OtherCluster {
         /// Our cluster.
         expected: ClusterId,
-        /// The cluster of the bundle.
         found: ClusterId,
     },
     /// The bundle does not have the expected digest.
     #[error("the bundle has digest {found}, not {expected}; check that this is the intended bundle file")]
-    OtherDigest {
-        /// The expected digest.
-        expected: Digest,
-        /// The digest that the bundle has.
-        found: Digest,
-    },
+    OtherDigest { expected: Digest, found: Digest },
     /// The files are not a valid bundle.
     #[error(transparent)]
     Content(BundleError),

@@ -8,7 +8,6 @@ use tally_domain::approval::APPROVAL_WINDOW_MAX_MS;
 use tally_domain::time::APPROVED_INTENT_VALIDITY_MAX_MS;
 use tally_domain::{Edition, EditionRule};
 
-/// The name of the annotation.
 pub(super) const ANNOTATION: &str = "approval_window";
 
 /// Returns a rule's approval window in milliseconds, which is a day by default.

@@ -7,7 +7,6 @@ use cedar_policy::{Entities, EvalResult, EvaluationError, Expression, Request, e
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-/// All conditions of a bundle.
 #[derive(Default)]
 pub(super) struct Conditions {
     list: Vec<Condition>,

@@ -64,7 +64,6 @@ impl RuleBody {
 /// Cedar's answer to a request.
 #[derive(Default)]
 pub(super) struct MatchResult {
-    /// The indices of the scopes that match.
     pub(super) scopes: ScopeIndices,
     /// The positions of the matching rules in the file. If a forbid matches, permits may be omitted.
     pub(super) rules: BTreeSet<usize>,
@@ -76,7 +75,6 @@ pub(super) struct MatchResult {
 pub(super) struct RuleFailure {
     pub(super) rule: String,
     pub(super) message: String,
-    /// The missing attribute, if that caused the failure.
     pub(super) missing_attribute: Option<String>,
 }
 

@@ -3,7 +3,6 @@
 
 use std::ops::Range;
 
-/// A lexical token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Token<'a> {
     pub(super) kind: TokenKind,
@@ -187,7 +186,6 @@ pub(super) fn literal(tokens: &[Token<'_>], content: &str) -> Option<usize> {
     tokens.iter().find(is).map(|t| t.start)
 }
 
-/// A condition of a rule.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ConditionText {
     /// The condition's source text for display, on one line and without comments.

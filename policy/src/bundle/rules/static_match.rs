@@ -12,7 +12,6 @@ use tally_domain::{Edition, EditionRule};
 /// that evaluating it cannot fail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Holds {
-    /// For every request.
     Always,
     /// It may depend on the request.
     Maybe,

@@ -11,9 +11,7 @@ pub(crate) fn field_form(record: &str, field: &str) -> Option<Form> {
 /// The kind of value that a field holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Form {
-    /// A boolean.
     Bool,
-    /// Free text.
     Text,
     /// A derivation path, or an empty string. The paths of several Bitcoin inputs are a range, such as `m/0/*`.
     Path {
@@ -24,7 +22,6 @@ pub enum Form {
     Texts,
     /// An address, or an empty string.
     Address,
-    /// A bank account.
     Account,
     /// The arguments of a call: the ABI says what they are.
     Args,
@@ -55,9 +52,7 @@ pub enum Form {
     Digits,
     /// 32 bytes in hex, or an empty string.
     Salt,
-    /// Bytes in hex.
     Hex,
-    /// A type of typed data.
     TypedDataType,
     /// Values of typed data, `path=value`.
     TypedDataValues,
@@ -69,7 +64,6 @@ pub enum Form {
     Bank,
     /// The set of one bank's identifiers: BICs and clearing numbers.
     Banks,
-    /// A currency.
     Currency,
     /// A currency, or an empty string where a request has none.
     AccountCurrency,
@@ -85,7 +79,6 @@ pub enum Form {
     Backing,
     /// A key's signature scheme.
     Scheme,
-    /// A key's purpose.
     Purpose,
 }
 

@@ -110,7 +110,6 @@ fn a_method_belongs_to_one_action() {
     bundle(&edition_two(&rule("sign_allowance", "context.allowance.method == \"multicall\"")));
 }
 
-/// Common idioms load without warnings.
 #[test]
 fn common_idioms_load_without_warnings() {
     for (action, condition) in [

@@ -68,7 +68,6 @@ impl Draft {
         if self.has(part) { text.into() } else { String::new() }
     }
 
-    /// The names for which the draft has this part.
     fn present(&self, names: &[Name], part: impl Fn(Name) -> Part) -> Vec<Name> {
         names.iter().copied().filter(|name| self.has(part(name))).collect()
     }
