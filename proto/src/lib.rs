@@ -8,7 +8,7 @@
 /// Package `tally.v1`.
 #[rustfmt::skip]
 pub mod v1 {
-    #![allow(clippy::all, clippy::restriction, missing_docs, reason = "generated; the contract is what is reviewed")]
+    #![allow(clippy::all, clippy::restriction, reason = "generated; the contract is what is reviewed")]
 
     include!("generated/tally.v1.rs");
 }

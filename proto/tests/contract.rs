@@ -1,5 +1,5 @@
 //! Guarantees of the generated code and the descriptor set that other crates rely on.
-#![allow(clippy::unwrap_used, missing_docs, reason = "tests fail loudly")]
+#![allow(clippy::unwrap_used, reason = "tests fail loudly")]
 
 use prost::Message as _;
 use prost_types::FileDescriptorSet;

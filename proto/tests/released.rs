@@ -1,5 +1,5 @@
 //! Checks that the protobuf contract is backward compatible with each release's `tests/compat/<version>/tally.bin`.
-#![allow(clippy::unwrap_used, missing_docs, reason = "tests fail loudly")]
+#![allow(clippy::unwrap_used, reason = "tests fail loudly")]
 
 use prost::Message as _;
 use prost_types::{
@@ -110,7 +110,6 @@ fn signed_bodies_have_the_fields_that_nodes_of_the_release_know() {
     assert!(unnamed.is_empty(), "nodes of the last release refuse bodies with these: {unnamed:#?}");
 }
 
-/// The check detects each kind of breaking change.
 #[test]
 fn each_kind_of_breaking_change_is_detected() {
     type Change = fn(&mut FileDescriptorSet);
