@@ -23,16 +23,12 @@ pub struct AdminState<'a> {
     pub domain_spec: &'a [u8],
 }
 
-/// A decoded administrative request.
 #[derive(Debug)]
 pub enum AdminRequest {
-    /// To create a threshold key.
     CreateKey(KeySpec),
     /// To create a signing key, a KEK or a token domain in an HSM.
     CreateInHsm(RequestedKey),
-    /// To change a KEK.
     ChangeKek(KekChange),
-    /// To change a token domain.
     ChangeDomain(PlannedDomainChange),
     /// To lift freezes.
     Unfreeze(UnfreezeSpec),

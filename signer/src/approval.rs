@@ -39,7 +39,6 @@ pub struct ApprovalQuery<'a> {
 /// The rule that permits a request, and the approvals that it needed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PermittedBy {
-    /// The rule.
     pub rule: String,
     /// The approvals, sorted by approver. Empty if the rule needs none.
     pub approvals: Vec<Envelope>,
@@ -48,7 +47,6 @@ pub struct PermittedBy {
 /// A request's approval status.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ApprovalState {
-    /// The request is pending approval.
     Pending(Vec<ApprovalRequirement>),
     /// The request has enough approvals, or needs none.
     Approved,

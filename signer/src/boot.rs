@@ -9,9 +9,7 @@ use tally_domain::{ClusterId, Incarnation, NodeName, UnixMillis};
 
 /// This node's identity until it stops. The boot key has no `Clone` and is never stored.
 pub struct BootIdentity {
-    /// The cluster.
     pub cluster: ClusterId,
-    /// This node.
     pub node: NodeName,
     /// The number of this start of the node.
     pub incarnation: Incarnation,

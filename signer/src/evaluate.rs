@@ -53,9 +53,7 @@ pub enum ApprovalInput<'a> {
 pub struct Evaluation {
     /// The summary that an approver would see.
     pub summary: String,
-    /// The decision.
     pub decision: Decision,
-    /// The charges on limits.
     pub charges: Vec<Charge>,
     /// The claimant under which the intent's limit reservations would be recorded.
     pub claimant: Claimant,

@@ -97,7 +97,6 @@ impl SignedState {
 /// A node's present state, at the points that its own earlier signatures cover.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CurrentState {
-    /// This start.
     pub start: Start,
     /// The number of audit log entries.
     pub size: u64,
@@ -164,7 +163,6 @@ pub struct ConsistencyProof {
     pub hashes: Vec<Digest>,
 }
 
-/// The content of a heartbeat.
 pub struct HeartbeatContent<'a> {
     /// The boot certificate of the sender's current start.
     pub cert: &'a BootCert,

@@ -34,7 +34,6 @@ impl Freezes {
         if self.is_retired(key) { Err(Reason::KeyRetired.into()) } else { self.check_unfrozen(key) }
     }
 
-    /// Whether the key is retired or destroyed.
     pub fn is_retired(&self, key: &KeyName) -> bool {
         self.retired.contains(key)
     }
@@ -71,7 +70,6 @@ impl Freezes {
         self.by_name.contains_key(name)
     }
 
-    /// Whether the freeze has been lifted.
     pub fn is_lifted(&self, name: &FreezeName) -> bool {
         matches!(self.by_name.get(name), Some(FreezeEntry::Lifted))
     }
@@ -129,7 +127,6 @@ impl Freezes {
         unfreeze.lifts.iter().for_each(|name| self.note_lifted(name.clone()));
     }
 
-    /// Notes that one freeze is lifted.
     pub fn note_lifted(&mut self, name: FreezeName) {
         self.by_name.insert(name, FreezeEntry::Lifted);
     }
@@ -138,11 +135,8 @@ impl Freezes {
 /// A freeze with the signed message of the node that imposed it. The message is verified or is this node's own.
 #[derive(Debug, Clone)]
 pub struct SignedFreeze {
-    /// The node that imposed the freeze.
     pub imposed_by: NodeName,
-    /// Its content.
     pub freeze: Freeze,
-    /// The node's signed message.
     pub message: SignedMessage,
 }
 

@@ -28,7 +28,6 @@ use tally_tokenization::spec::{BadSpec, Checked, DomainSpec};
 /// The key or token domain that a client wants.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RequestedKey {
-    /// A key that signs.
     Signing(ExactHsmKeySpec),
     /// An existing key that signs.
     Imported(Box<HsmImportParams>),
@@ -37,7 +36,6 @@ pub enum RequestedKey {
         /// The node whose HSM will hold the key.
         home: NodeName,
     },
-    /// A token domain.
     TokenDomain(Checked),
 }
 
@@ -74,7 +72,6 @@ impl RequestedKey {
         }
     }
 
-    /// Whether the record is of the requested key.
     fn matches(&self, record: &HsmKeyRecord) -> bool {
         if (self.home(), self.purpose()) != (&record.home, record.purpose) {
             return false;

@@ -45,17 +45,14 @@ impl HsmSignRequest {
         payload::for_hsm_key(edition, self.verified.intent(), &self.record).map(|decoded| decoded.facts)
     }
 
-    /// The request.
     pub fn verified(&self) -> &VerifiedIntent {
         &self.verified
     }
 
-    /// The intent.
     pub fn intent(&self) -> &Intent {
         self.verified.intent()
     }
 
-    /// The key.
     pub fn record(&self) -> &HsmKeyRecord {
         &self.record
     }
@@ -75,7 +72,6 @@ impl HsmSignRequest {
         matches!(self.facts, Facts::Jwt(_))
     }
 
-    /// The signatures to make.
     pub fn jobs(&self) -> &Jobs {
         &self.jobs
     }

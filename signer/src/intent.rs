@@ -28,7 +28,6 @@ pub struct VerifiedIntent {
 }
 
 impl VerifiedIntent {
-    /// The client's intent.
     pub fn intent(&self) -> &Intent {
         &self.intent
     }

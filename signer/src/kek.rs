@@ -25,7 +25,6 @@ use tally_ports::store::{KekWrite, Write, WriteBatch};
 /// A KEK as stored on its home node.
 #[derive(Debug, Clone, Copy)]
 pub struct KekView<'a> {
-    /// The KEK's record.
     pub record: &'a HsmKeyRecord,
     /// Active once a majority of nodes has registered its name.
     pub state: KeyState,

@@ -8,14 +8,11 @@ use tally_domain::{HsmKeyRecord, Material, Tenant};
 pub enum KeyView<'a> {
     /// The key is unknown.
     None,
-    /// A threshold key.
     Threshold(&'a KeyRecord),
-    /// A key in an HSM.
     Hsm(&'a HsmKeyRecord),
 }
 
 impl<'a> KeyView<'a> {
-    /// The tenant that owns the key.
     pub fn tenant(self) -> Option<&'a Tenant> {
         match self {
             Self::None => None,

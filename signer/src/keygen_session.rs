@@ -51,7 +51,6 @@ pub struct KeygenInputs {
 /// A key whose record all n nodes have signed, and which this node has stored durably.
 #[derive(Debug)]
 pub struct CreatedKey {
-    /// The key's record.
     pub record: KeyRecord,
     /// The signatures of all n nodes over the record.
     pub certificate: KeyCertificate,

@@ -36,15 +36,12 @@ pub fn session_max(scheme: Scheme, edition: Edition) -> usize {
 /// A leader's unchecked request for presignatures.
 #[derive(Debug, Clone)]
 pub struct PresignParams {
-    /// The session.
     pub session: SessionKey,
-    /// The key.
     pub key: KeyName,
     /// The epoch of the leader's share.
     pub epoch: Epoch,
     /// [`SignerSet::to_bytes`].
     pub signers: Vec<u8>,
-    /// The number of presignatures.
     pub count: usize,
 }
 

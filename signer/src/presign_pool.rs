@@ -60,9 +60,7 @@ fn is_within(then: UnixMillis, now: UnixMillis, span_ms: u64) -> bool {
 /// The scope of a presignature: its key, epoch, engine, leader and signer set.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PoolScope {
-    /// The key.
     pub key: KeyName,
-    /// The epoch of its shares.
     pub epoch: Epoch,
     /// For ECDSA, the engine that has made it. After a change of engine, the old one's presignatures are not used.
     pub engine: Option<EcdsaEngine>,

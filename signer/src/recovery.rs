@@ -39,7 +39,6 @@ pub fn stored_result(row: Option<RequestRow>, verified: &VerifiedIntent) -> Resu
 /// One node's report of its part in an attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AttemptReport {
-    /// The reporting node.
     pub node: NodeName,
     /// The content of its vote.
     pub vote: VoteBody,
@@ -116,19 +115,16 @@ pub enum RecoveryAction {
         vote: Box<VoteBody>,
         /// The quorum certificate that authorized the releases.
         certificate: QuorumCertificate,
-        /// The partials by node.
         partials: BTreeMap<NodeName, Vec<u8>>,
     },
     /// No earlier attempt can complete: start this one, with the promises as proof.
     Start {
-        /// Number of the new attempt.
         attempt: Attempt,
         /// For each earlier attempt, the promise of one of its signers never to release a partial signature.
         abandonments: Vec<SignedMessage>,
     },
     /// An attempt may still complete at nodes that did not answer.
     InDoubt {
-        /// The attempt in doubt.
         attempt: Attempt,
         /// The nodes that must answer.
         missing: Vec<NodeName>,

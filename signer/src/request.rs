@@ -72,17 +72,14 @@ impl<A: Operation> Permit<A> {
         if already_completed { Self { work: self.work.without_charges(), ..self } } else { self }
     }
 
-    /// The request.
     pub fn verified(&self) -> &VerifiedIntent {
         &self.verified
     }
 
-    /// The client's intent.
     pub fn intent(&self) -> &Intent {
         self.verified.intent()
     }
 
-    /// The permitted action.
     pub fn operation(&self) -> &A {
         &self.operation
     }
@@ -165,7 +162,6 @@ impl<A> std::ops::Deref for ClearedPermit<A> {
     }
 }
 
-/// The write that completes a request with its result.
 pub fn complete(intent: &Intent, result: Vec<u8>, now: UnixMillis) -> Write {
     Write::Complete { tenant: intent.tenant.clone(), request: intent.request_id, result, at: now }
 }

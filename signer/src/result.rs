@@ -104,7 +104,6 @@ impl ContentSource {
 /// One of several signatures; field numbers are those of `ListedSignature` in `proto/`.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct JobResult {
-    /// The signature.
     #[prost(message, required, tag = "1")]
     pub signature: WireSignature,
     /// As [`SignResult::public_key`].
@@ -118,7 +117,6 @@ pub struct JobResult {
     pub path: Vec<u32>,
 }
 
-/// A signature on the wire.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct WireSignature {
     /// 64 bytes, or more for P-384 and RSA.

@@ -34,23 +34,12 @@ pub struct PersistId(pub u32);
 #[derive(Debug)]
 pub enum Action<R> {
     /// Send to a member over the authenticated channel.
-    Send {
-        /// The recipient.
-        to: NodeName,
-        /// The message.
-        bytes: Vec<u8>,
-    },
+    Send { to: NodeName, bytes: Vec<u8> },
     /// Commit the write batch, then confirm it with this ID. Nothing that depends on it is sent before then.
-    Persist {
-        /// The ID to confirm.
-        id: PersistId,
-        /// The write batch.
-        batch: WriteBatch,
-    },
+    Persist { id: PersistId, batch: WriteBatch },
     /// Ask voters outside S for their votes, and report their answers. Only the leader does this, and only if a limit
     /// applies.
     RequestVotes {
-        /// The voters to ask.
         voters: Vec<NodeName>,
         /// The client's intent, for each of them to admit.
         envelope: Box<Envelope>,
@@ -139,30 +128,22 @@ pub enum SessionError {
     Fault(Fault),
     /// A member sent an invalid message.
     Violation {
-        /// The sender.
         from: NodeName,
-        /// The session stage.
         stage: &'static str,
-        /// A description of the violation.
         what: String,
     },
     /// Members disagree on the session; no culprit can be named.
     Mismatch {
-        /// The session stage.
         stage: &'static str,
     },
     /// Members did not answer within the stage's time.
     Silent {
         /// The members that timed out.
         missing: Vec<NodeName>,
-        /// The session stage.
         stage: &'static str,
     },
-    /// A member aborted the session.
     PeerAborted {
-        /// The member that aborted.
         from: NodeName,
-        /// Its error code.
         reason: String,
     },
     /// A failure of this node's own store, HSM or clock.
@@ -174,7 +155,6 @@ pub enum SessionError {
     },
     /// This node's own code crashed outside the protocol's checks, so no peer is at fault.
     Crashed {
-        /// The session stage.
         stage: &'static str,
     },
 }
@@ -219,7 +199,6 @@ impl SessionError {
         }
     }
 
-    /// The nodes at fault.
     pub fn culprits(&self, name: impl Fn(PartyIndex) -> Option<NodeName>) -> Vec<NodeName> {
         match self {
             Self::Fault(fault) => fault.culprit().and_then(name).into_iter().collect(),
@@ -346,12 +325,10 @@ impl Members {
         self.me
     }
 
-    /// The name of a party.
     pub fn name(&self, party: PartyIndex) -> Option<NodeName> {
         self.names.get(&party).cloned()
     }
 
-    /// The party of a name.
     pub fn party(&self, name: &NodeName) -> Option<PartyIndex> {
         self.names.iter().find(|(_, n)| *n == name).map(|(p, _)| *p)
     }
@@ -366,7 +343,6 @@ impl Members {
         self.names.iter().map(|(p, n)| (*p, n.clone())).collect()
     }
 
-    /// The other members.
     pub fn others(&self) -> impl Iterator<Item = (PartyIndex, &NodeName)> {
         self.names.iter().filter(|(p, _)| **p != self.me).map(|(p, n)| (*p, n))
     }
@@ -401,7 +377,6 @@ pub struct SealRequest {
     pub aad: Digest,
     /// The record that the share belongs to, for its backup.
     pub record: KeyRecord,
-    /// The share.
     pub share: SecretBytes,
 }
 
@@ -411,7 +386,6 @@ impl std::fmt::Debug for SealRequest {
     }
 }
 
-/// Concatenates two write batches.
 pub(crate) fn concat_batches(mut first: WriteBatch, second: WriteBatch) -> WriteBatch {
     first.writes.extend(second.writes);
     first.log_entries.extend(second.log_entries);

@@ -46,17 +46,14 @@ impl SignRequest {
         Self { record: record.clone(), ..self.clone() }
     }
 
-    /// The request.
     pub fn verified(&self) -> &VerifiedIntent {
         &self.verified
     }
 
-    /// The intent.
     pub fn intent(&self) -> &Intent {
         self.verified.intent()
     }
 
-    /// The key.
     pub fn record(&self) -> &KeyRecord {
         &self.record
     }
@@ -66,7 +63,6 @@ impl SignRequest {
         &self.facts
     }
 
-    /// The signatures to make.
     pub fn jobs(&self) -> &Jobs {
         &self.jobs
     }

@@ -32,7 +32,6 @@ use tally_ports::store::{StateSyncWrite, Store, SyncSourceRow, Write, WriteBatch
 pub trait SyncHost {
     /// This node's identity for the current start.
     fn boot(&self) -> &BootIdentity;
-    /// This node's clock.
     fn now(&self) -> UnixMillis;
     /// The active bundle.
     fn bundle(&self) -> Arc<Bundle>;
@@ -40,7 +39,6 @@ pub trait SyncHost {
     fn read<T>(&self, read: impl FnOnce(&dyn Store) -> T) -> T;
     /// The disk space that copied state may still take.
     fn spare_bytes(&self) -> Result<u64, Refusal>;
-    /// Makes a write batch durable.
     async fn commit(&self, batch: WriteBatch) -> Result<(), Refusal>;
     /// Asks a sync source for the page that begins at `cursor`. See [`build_page`].
     async fn fetch(&self, sync_source: &NodeName, cursor: Vec<u8>) -> Result<Vec<u8>, Refusal>;

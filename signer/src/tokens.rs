@@ -34,7 +34,6 @@ pub const STREAM_OPENED: &[u8] = b"opened";
 /// A token domain as this node holds it.
 #[derive(Debug, Clone, Copy)]
 pub struct DomainView<'a> {
-    /// The domain's record.
     pub record: &'a HsmKeyRecord,
     /// Active once a majority of nodes has registered its name.
     pub state: KeyState,
@@ -131,7 +130,6 @@ impl TokenRequest {
         Ok(Self { verified, content })
     }
 
-    /// The request.
     pub fn verified(&self) -> &VerifiedIntent {
         &self.verified
     }
@@ -171,9 +169,7 @@ impl Operation for TokenCall {
 
 /// The outcome of a call, for the log.
 pub struct TokenOutcome {
-    /// The card tokens involved.
     pub tokens: Vec<tally_domain::token::CardToken>,
-    /// The number of rows.
     pub rows: u32,
     /// The number of rows that were refused.
     pub refused: u32,
@@ -329,7 +325,6 @@ pub(crate) fn token_facts(call: &TokenCall) -> TokenFacts<'_> {
     TokenFacts { action: call.call.action(), purpose: &call.purpose, form, rows: call.call.rows(), token }
 }
 
-/// The action of creating this domain.
 pub(crate) fn creation(spec: &DomainSpec) -> PolicyAction<'_> {
     let uses = match spec.keeping {
         Reversibility::Reversible { uses, .. } => uses,

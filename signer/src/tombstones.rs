@@ -54,7 +54,6 @@ struct Body {
     completed: bool,
 }
 
-/// Encodes a tombstone for a peer.
 pub fn encode(Tombstone { reserved_id: id, outcome, .. }: &Tombstone) -> Vec<u8> {
     Body {
         tenant: id.tenant.to_string(),

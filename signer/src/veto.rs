@@ -32,7 +32,6 @@ impl Operation for VetoParams {
 }
 
 impl ClearedPermit<VetoParams> {
-    /// Makes the veto.
     pub fn veto(self, boot: &BootIdentity, now: UnixMillis) -> SignedVeto {
         let cluster = boot.cluster.clone();
         let intent = self.verified().digest();
@@ -44,11 +43,8 @@ impl ClearedPermit<VetoParams> {
 /// A veto with the signed message of the node that issued it. The message is verified or is this node's own.
 #[derive(Debug, Clone)]
 pub struct SignedVeto {
-    /// The node that issued the veto.
     pub issued_by: NodeName,
-    /// Its content.
     pub veto: BundleVeto,
-    /// The node's signed message.
     pub message: SignedMessage,
 }
 

@@ -26,16 +26,8 @@ use tally_ports::hsm::SealParams;
 
 /// Data that travels beside an intent, because it is secret or large. The signed intent contains its hash.
 pub enum AttachedData {
-    /// No attached data.
     Nothing,
-    /// The data to wrap.
-    Plaintext {
-        /// The commitment's salt.
-        salt: Vec<u8>,
-        /// The plaintext.
-        plaintext: SecretBytes,
-    },
-    /// Wrapped data.
+    Plaintext { salt: Vec<u8>, plaintext: SecretBytes },
     Wrapped(Vec<u8>),
 }
 
@@ -50,14 +42,11 @@ pub enum Job {
         /// Whether the plaintext is also returned.
         plaintext: bool,
     },
-    /// Encrypt.
     Encrypt {
-        /// The data to encrypt.
         plaintext: SecretBytes,
         /// The key version to encrypt under, and the context to bind.
         params: SealParams,
     },
-    /// Decrypt.
     Decrypt {
         /// The ciphertext.
         sealed: Vec<u8>,

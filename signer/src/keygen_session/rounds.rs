@@ -13,7 +13,6 @@ use tally_mpc::import::DealtShare;
 use tally_mpc::{Fault, Keygen, KeygenOutput, Outgoing, Progress, Protocol, Reshare, SessionContext, SessionId};
 use tally_policy::Bundle;
 
-/// The inputs of an import.
 pub struct ImportInputs {
     /// This node's own permit.
     pub permit: ClearedPermit<ImportKey>,

@@ -23,9 +23,7 @@ use tally_mpc::{
     BatchOffline, Handshake, KeyShare, Pairings, Presigned, Progress, Protocol, Seed, SessionContext, SessionId, batch,
 };
 
-/// The inputs of a session.
 pub struct PresignInputs {
-    /// The key.
     pub record: Arc<KeyRecord>,
     /// This node's share.
     pub share: Arc<KeyShare>,
@@ -39,11 +37,9 @@ pub struct PresignInputs {
     pub boot: Arc<BootIdentity>,
     /// The signer set, with node names.
     pub members: Members,
-    /// The signer set.
     pub signers: SignerSet,
     /// The node that requested the presignatures and will propose them.
     pub leader: NodeName,
-    /// The number of presignatures.
     pub count: usize,
     /// The refill slot that receives them.
     pub refill: RefillSlot,
@@ -139,7 +135,6 @@ impl PresignSession {
         Ok(actions)
     }
 
-    /// The key.
     pub fn record(&self) -> &KeyRecord {
         &self.record
     }

@@ -24,7 +24,6 @@ use tally_mpc::{BareShare, Channel, Fault, KeygenOutput, Progress, Protocol, Res
 use tally_ports::hsm::SealingKeyId;
 use tally_ports::store::{EpochWrite, Write, WriteBatch};
 
-/// The inputs of a session.
 pub struct SharesInputs {
     /// This node's own permit.
     pub permit: Arc<ClearedPermit<ChangeShares>>,

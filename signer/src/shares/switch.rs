@@ -148,12 +148,10 @@ impl CertifiedEpoch {
             .cloned()
     }
 
-    /// The epoch's record.
     pub fn record(&self) -> &KeyRecord {
         &self.record
     }
 
-    /// Its certificate.
     pub fn certificate(&self) -> &EpochCertificate {
         &self.certificate
     }

@@ -22,7 +22,6 @@ const NAMES_PER_BATCH: u32 = 64;
 /// A key whose certificate verifies.
 #[derive(Debug, Clone)]
 pub enum CertifiedKey {
-    /// A threshold key.
     Threshold(KeyRecord, KeyCertificate),
     /// A key in an HSM, a KEK or a token domain.
     Hsm(HsmKeyRecord, HsmKeyCertificate),

@@ -12,13 +12,10 @@ pub struct Page {
     /// Each is an encoded [`InheritedRequest`](tally_domain::inherited::InheritedRequest).
     #[prost(bytes = "vec", repeated, tag = "3")]
     pub requests: Vec<Vec<u8>>,
-    /// Limit reservations.
     #[prost(message, repeated, tag = "4")]
     pub reservations: Vec<Reservation>,
-    /// Limit buckets.
     #[prost(message, repeated, tag = "5")]
     pub buckets: Vec<Bucket>,
-    /// Names of keys.
     #[prost(message, repeated, tag = "6")]
     pub names: Vec<KeyEntry>,
     /// Encoded certificates that lift freezes.
@@ -64,7 +61,6 @@ pub struct Reservation {
 /// A limit bucket ([`BucketRow`](tally_ports::store::BucketRow)).
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Bucket {
-    /// The bucket's ID.
     #[prost(bytes = "vec", tag = "1")]
     pub bucket: Vec<u8>,
     /// Reservations last issued before this time may have been pruned.
@@ -76,7 +72,6 @@ pub struct Bucket {
     /// The fields that the limit counts by.
     #[prost(string, repeated, tag = "4")]
     pub fields: Vec<String>,
-    /// Their values.
     #[prost(string, repeated, tag = "5")]
     pub values: Vec<String>,
 }
@@ -84,7 +79,6 @@ pub struct Bucket {
 /// A [`SyncedKeyName`](tally_ports::store::SyncedKeyName).
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct KeyEntry {
-    /// The name.
     #[prost(string, tag = "1")]
     pub name: String,
     /// Encoded record.

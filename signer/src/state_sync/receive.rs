@@ -34,7 +34,6 @@ const AHEAD_MAX_MS: u64 = ISSUED_AT_TOLERANCE_MS + 2 * CLOCK_TOLERANCE_MS;
 pub enum KeyControl {
     /// Lifts freezes.
     Unfreeze(UnfreezeCertificate),
-    /// A freeze.
     Freeze(SignedMessage),
     /// Retires or destroys a key.
     Retirement(RetirementCertificate),

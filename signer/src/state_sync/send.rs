@@ -31,7 +31,6 @@ enum Cursor {
     Reservations(Option<ReservationKey>),
     /// Limit buckets, by ID. They follow the reservations, so that `pruned_before` covers any pruned during the sync.
     Buckets(Option<[u8; 32]>),
-    /// Key names.
     Names(Option<String>),
     /// Unfreezes, by intent digest. They precede the freezes, because a malicious source may have filled the new
     /// machine's freeze quota with lifted ones.
@@ -59,7 +58,6 @@ impl RequestKey {
     }
 }
 
-/// The parts of a [`reservation_key`].
 #[derive(Serialize, Deserialize)]
 struct ReservationKey {
     exclusion_key: [u8; 32],
