@@ -47,7 +47,6 @@ fn can_wrap(session: &Session, key: ObjectHandle) -> bool {
     outcome
 }
 
-/// Whether `key` unwraps `blob`.
 fn can_unwrap(session: &Session, key: ObjectHandle, blob: &[u8]) -> bool {
     let template = [
         Attribute::Class(ObjectClass::SECRET_KEY),

@@ -36,7 +36,6 @@ impl Faults {
         std::fs::rename(next, &self.file).unwrap();
     }
 
-    /// Ends all faults.
     pub fn clear(&self) {
         self.set("");
     }

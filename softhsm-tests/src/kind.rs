@@ -56,14 +56,11 @@ pub struct TestHsm {
     pub module: PathBuf,
     /// The real library.
     pub real: PathBuf,
-    /// Label.
     pub label: String,
-    /// Serial number.
     pub serial: String,
 }
 
 impl TestHsm {
-    /// Creates an HSM.
     pub fn create<K: Kind>(dir: &Path) -> Self {
         Self { module: K::module(), real: K::module(), label: "node-1".into(), serial: K::create(dir, "node-1") }
     }
@@ -76,7 +73,6 @@ impl TestHsm {
         (token, hsm)
     }
 
-    /// The adapter configuration for this HSM.
     pub fn config(&self) -> Config {
         Config {
             module: self.module.clone(),

@@ -25,7 +25,6 @@
     clippy::string_slice,
     reason = "tests fail loudly"
 )]
-#![allow(missing_docs, reason = "a test's name says what it shows")]
 
 pub mod attributes;
 pub mod backups;

@@ -66,7 +66,6 @@ pub fn check_unwrap(hsm: &dyn Hsm, n: u8, sealed: &[u8]) -> Result<(), HsmError>
     wait(hsm.unwrap(seal_params(n), sealed.to_vec())).map(|p| assert_eq!(p.expose(), secret().expose()))
 }
 
-/// Creates a KEK on both HSMs.
 fn replicated_kek(pair: &HsmPair, n: u8) -> GeneratedKek {
     let created = wait(pair.create_kek(kek(n))).unwrap();
     let imported = wait(pair.replicate_kek(kek(n), created.wrapped_for_standby.clone().unwrap())).unwrap();

@@ -1,5 +1,4 @@
 //! SoftHSM and Kryoptic in one process.
-#![allow(missing_docs, reason = "tests")]
 
 use tally_softhsm_tests::{Kryoptic, SoftHsm, backups, both, process};
 

@@ -56,7 +56,6 @@ const CLOUDHSM: Habits =
 
 static SESSIONS: Mutex<BTreeMap<CK_SESSION_HANDLE, Session>> = Mutex::new(BTreeMap::new());
 
-/// A device to emulate.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Device {
     /// Thales Luna 7 in FIPS mode, before firmware 7.9.3.

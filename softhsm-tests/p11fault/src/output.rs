@@ -11,7 +11,6 @@ pub enum Output {
     Bytes(*mut CK_BYTE, *mut CK_ULONG),
     /// A byte buffer of the given length.
     Fixed(*mut CK_BYTE, CK_ULONG),
-    /// One object handle.
     Handle(*mut CK_OBJECT_HANDLE),
     /// Object handles, and a pointer to their count.
     Handles(*mut CK_OBJECT_HANDLE, *mut CK_ULONG),

@@ -14,7 +14,6 @@ use tally_hsm_adapter::testing::PIN;
 /// Names the library that was built.
 const MODULE: &str = "TALLY_KRYOPTIC_MODULE";
 
-/// Kryoptic.
 pub struct Kryoptic;
 
 impl Kind for Kryoptic {

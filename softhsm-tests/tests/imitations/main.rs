@@ -1,6 +1,6 @@
 //! Every job of a node, through `hsmd`, on imitations of devices and of their single habits: `p11fault` in front of
 //! SoftHSM. Each imitation has its own process, so that one test can use several makes.
-#![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, missing_docs, reason = "tests fail loudly")]
+#![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, reason = "tests fail loudly")]
 
 mod devices;
 mod doctor;
