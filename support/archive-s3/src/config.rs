@@ -56,7 +56,6 @@ pub struct S3Config {
 
 /// A setting cannot be used. Values are not quoted, because a secret may have been pasted into one.
 #[derive(Debug, thiserror::Error)]
-#[allow(missing_docs, reason = "each message says what its variant and its fields are")]
 pub enum S3ConfigError {
     #[error("`{setting}` must be {want}")]
     Setting { setting: &'static str, want: &'static str },

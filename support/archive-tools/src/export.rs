@@ -254,7 +254,6 @@ impl LogExport {
     }
 }
 
-/// A log that was exported.
 #[derive(Debug)]
 pub struct Exported {
     dir: PathBuf,

@@ -20,7 +20,6 @@ use tally_domain::{ClusterId, NodeName};
 /// The directory of one log's archive, before it is decrypted.
 #[derive(Debug)]
 pub struct LockedArchive {
-    /// The directory.
     pub dir: PathBuf,
     /// The cluster, as the unauthenticated marker states it.
     pub cluster: ClusterId,

@@ -25,13 +25,9 @@ pub struct SignedRequest {
     pub origin: PublicOrigin,
     /// When the node logged it, by its own clock.
     pub logged_at: UnixMillis,
-    /// The request's tenant.
     pub tenant: Tenant,
-    /// The request's ID.
     pub request_id: RequestId,
-    /// The digest of its intent.
     pub intent_digest: Digest,
-    /// The name of the signing key.
     pub key: KeyName,
     /// The scheme of a threshold key. `None` for an HSM key, whose public key states its scheme.
     pub threshold_scheme: Option<Scheme>,
@@ -68,7 +64,6 @@ pub enum InvalidProof {
     /// The checkpoint is malformed, or its signature is missing or wrong.
     #[error(transparent)]
     Checkpoint(#[from] BadSignedNote),
-    /// The origin is not a [`PublicOrigin`].
     #[error("the checkpoint's origin is not that of a Tigertally node's public checkpoint")]
     Origin,
     /// The roster does not list the machine.
@@ -83,7 +78,6 @@ pub enum InvalidProof {
     /// The entry has another kind, or is another node's.
     #[error("the entry is not a `completed` entry of the checkpoint's node")]
     OtherEntry,
-    /// A logged signature is invalid.
     #[error("a signature in the entry does not verify under its public key")]
     Signature,
 }

@@ -59,7 +59,6 @@ use tally_domain::NodeName;
 /// Maximum number of findings collected per log. Further findings would add nothing about a damaged log.
 pub const FINDINGS_MAX: usize = 1_000;
 
-/// One node's log as exported.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExportedLog {
     /// The node that the log is claimed to belong to.

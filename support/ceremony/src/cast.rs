@@ -17,7 +17,6 @@ pub const TASKS_MAX: usize = 512;
 /// The contents of a participants file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cast {
-    /// The participants.
     pub people: Vec<Person>,
     /// Their roles.
     pub seats: Vec<Seat>,

@@ -28,9 +28,7 @@ pub type Files = BTreeMap<String, Vec<u8>>;
 /// Whether a run is real. The modes have different payload types, so no signature is valid in both.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
-    /// A real run.
     Real,
-    /// A rehearsal.
     Rehearsal,
 }
 
@@ -45,13 +43,9 @@ impl Mode {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(untagged)]
 pub enum Body {
-    /// An opening record.
     Opening(Box<Opening>),
-    /// A step record.
     Step(Box<StepRecord>),
-    /// An exception.
     Exception(Box<Exception>),
-    /// A closing record.
     Closing(Box<Closing>),
 }
 

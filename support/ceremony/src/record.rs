@@ -19,19 +19,15 @@ pub struct Opening {
     pub run: HexDigest,
     /// The administrator's clock.
     pub time_ms: u64,
-    /// The script's title.
     pub title: String,
-    /// The cluster.
     pub cluster: ClusterId,
     /// The digest of the active policy bundle.
     pub bundle: HexDigest,
     /// The tenant that owns the key.
     pub tenant: Tenant,
-    /// The name of the key.
     pub key: KeyName,
     /// The nodes that hold its shares.
     pub nodes: Vec<NodeName>,
-    /// The participants.
     pub people: Vec<Person>,
     /// Their roles.
     pub seats: Vec<Seat>,
@@ -41,7 +37,6 @@ pub struct Opening {
     pub script: String,
 }
 
-/// A participant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Person {
@@ -49,7 +44,6 @@ pub struct Person {
     pub name: ApproverName,
     /// The name and position, for the printed record.
     pub full_name: String,
-    /// The public key.
     pub key: PersonKey,
 }
 
@@ -61,7 +55,6 @@ pub struct Seat {
     pub role: String,
     /// The node, if the role is per node.
     pub node: Option<NodeName>,
-    /// The person.
     pub person: ApproverName,
 }
 
@@ -90,11 +83,9 @@ pub struct Console {
     pub pages_needed: usize,
 }
 
-/// One participant's record of one step.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StepRecord {
-    /// The digest of the opening record.
     pub opening: HexDigest,
     /// The step's ID in the script.
     pub step: String,
@@ -106,11 +97,9 @@ pub struct StepRecord {
     pub after: Vec<HexDigest>,
     /// The values that the participant typed.
     pub fields: BTreeMap<String, String>,
-    /// The result.
     pub outcome: Outcome,
 }
 
-/// The result of a step.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub enum Outcome {
@@ -119,9 +108,7 @@ pub enum Outcome {
         /// The signed intent.
         intent: HexBytes,
     },
-    /// The step failed.
     Failed {
-        /// The cause.
         reason: String,
     },
     /// The participant confirms the step's text.
@@ -138,9 +125,7 @@ pub enum Outcome {
         /// SHA-256 of the report.
         report: HexDigest,
     },
-    /// The node's recovery key.
     RecoveryKey {
-        /// Its ID.
         id: HexDigest,
         /// The number of recovery shares that unlock it. `None` if it is in an HSM.
         shares_needed: Option<u8>,
@@ -149,7 +134,6 @@ pub enum Outcome {
     RecoveryShare {
         /// The ID of its recovery key.
         recovery_key: HexDigest,
-        /// Its number.
         number: u8,
     },
     /// The nodes have made one-time keys for an import.
@@ -159,21 +143,18 @@ pub enum Outcome {
     },
     /// The operator read the ID of the one-time key at their own node.
     OneTimeKey {
-        /// The ID.
         id: HexDigest,
     },
     /// The wallet's key was split.
     Split {
         /// The wallet's public key.
         public_key: HexBytes,
-        /// Its chain code.
         chain_code: HexDigest,
         /// The one-time keys that the shares are encrypted to.
         one_time_keys: BTreeMap<NodeName, HexDigest>,
     },
     /// The key is active.
     Key {
-        /// Its record.
         record: KeyText,
     },
     /// The nodes report that they have backed up the key.
@@ -189,7 +170,6 @@ pub enum Outcome {
     },
     /// The key signed its trial message.
     Trial {
-        /// The signature.
         signature: HexBytes,
     },
 }
@@ -204,7 +184,6 @@ pub struct Exception {
     pub number: u32,
     /// The proposer's clock.
     pub time_ms: u64,
-    /// The reason.
     pub reason: String,
     /// The deviation itself.
     pub action: Action,
@@ -216,7 +195,6 @@ pub struct Exception {
 pub enum Action {
     /// These seats perform a step again.
     Repeat {
-        /// The step's ID.
         step: String,
         /// The seats, as the opening record names them.
         seats: Vec<Seat>,
@@ -225,7 +203,6 @@ pub enum Action {
     },
     /// These seats omit a step.
     Skip {
-        /// The step's ID.
         step: String,
         /// The seats, as the opening record names them.
         seats: Vec<Seat>,
@@ -281,7 +258,6 @@ pub struct Closing {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct KeySummary {
-    /// Its name.
     pub name: KeyName,
     /// [`tally_domain::key::KeyRecord::identity`].
     pub identity: HexDigest,
@@ -309,19 +285,15 @@ pub struct Acceptance {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LogHead {
-    /// The node.
     pub node: NodeName,
     /// The number of entries.
     pub size: u64,
-    /// Their root.
     pub root: HexDigest,
 }
 
-/// One file of a transcript.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FileDigest {
-    /// Its name.
     pub name: String,
     /// SHA-256 of its bytes.
     pub sha256: HexDigest,

@@ -24,11 +24,9 @@ use tally_domain::{Digest, NodeName};
 pub struct Signed<T> {
     /// The digest of its payload type and payload.
     pub digest: Digest,
-    /// Its body.
     pub body: T,
     /// Its envelope, without signatures.
     pub envelope: Envelope,
-    /// Who has signed it.
     pub signers: Vec<Person>,
     /// Who must still sign it. An exception lists everyone who could give its second signature.
     pub missing: Vec<Person>,
@@ -37,7 +35,6 @@ pub struct Signed<T> {
 /// An exception, and whether it counts.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Deviation {
-    /// The record.
     pub record: Signed<Exception>,
     /// Why it has no effect, such as a missing signature. `None` if it has taken effect.
     pub void: Option<String>,
@@ -46,13 +43,11 @@ pub struct Deviation {
 /// One step of one seat.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Task {
-    /// The step.
     pub step: Step,
     /// The seat, as the opening record names it.
     pub seat: Seat,
     /// The person who has the seat now.
     pub holder: Person,
-    /// Its state.
     pub state: TaskState,
     /// The records that no exception has set aside, oldest first. They include saved requests.
     pub records: Vec<Signed<StepRecord>>,
@@ -64,7 +59,6 @@ pub struct Task {
     dependencies: Vec<usize>,
 }
 
-/// The state of a task.
 #[derive(Debug, Clone, PartialEq)]
 pub enum TaskState {
     /// An earlier task or the opening record is unfinished.
@@ -110,11 +104,8 @@ impl Phase {
 /// A run. All signatures in it have been verified.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Run {
-    /// Whether it is a rehearsal.
     pub mode: Mode,
-    /// The script.
     pub script: Script,
-    /// The opening record.
     pub opening: Signed<Opening>,
     /// Everyone who has had a role, including those who were replaced.
     pub people: Vec<Person>,
@@ -128,14 +119,12 @@ pub struct Run {
     pub closing: Option<Signed<Closing>>,
     /// How the folder differs from its newest closing record, if none matches.
     pub closing_mismatch: Option<String>,
-    /// All files.
     pub files: Vec<FileDigest>,
 }
 
 /// A record that waits for signatures.
 #[derive(Debug, Clone)]
 pub struct Pending<'a> {
-    /// Its body.
     pub body: Body,
     /// Its envelope, without signatures.
     pub envelope: &'a Envelope,
@@ -195,7 +184,6 @@ impl Run {
         self.exceptions.iter().filter(|one| one.void.is_none()).map(|one| &one.record)
     }
 
-    /// Whether an exception has aborted the run.
     pub fn is_aborted(&self) -> bool {
         self.effective_exceptions().any(|exception| exception.body.action == Action::Abort)
     }

@@ -24,20 +24,15 @@ pub const SHIPPED: [(&str, &str); 4] = [
     ("adopt", include_str!("../scripts/adopt.toml")),
 ];
 
-/// A checked script.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Script {
-    /// The title.
     pub title: String,
-    /// The purpose of the ceremony.
     pub purpose: String,
-    /// The kind of key.
     pub key: KeySpec,
     /// The permitted digests of `tallyd`. If there is none, any is permitted.
     pub tallyd: Vec<HexDigest>,
     /// Sets of roles, of which one person may have at most one.
     pub exclusive: Vec<Vec<String>>,
-    /// The roles.
     pub roles: Vec<Role>,
     /// The steps, in order.
     pub steps: Vec<Step>,
@@ -47,11 +42,9 @@ pub struct Script {
     pub digest: Digest,
 }
 
-/// A role.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Role {
-    /// Its name.
     pub name: String,
     /// The duties that its holders accept by signing the closing record.
     pub duties: String,
@@ -66,12 +59,10 @@ pub struct Role {
 pub struct Step {
     /// Its name in commands.
     pub id: String,
-    /// Its type.
     #[serde(rename = "type")]
     pub kind: StepType,
     /// The role that performs it.
     pub role: String,
-    /// The instruction.
     pub text: String,
     /// The names of the values that the participant types.
     #[serde(default)]
@@ -118,12 +109,10 @@ impl Script {
         Ok(script)
     }
 
-    /// The role with this name.
     pub fn role(&self, name: &str) -> Option<&Role> {
         self.roles.iter().find(|role| role.name == name)
     }
 
-    /// Whether the script has a step of this type.
     pub fn has(&self, kind: StepType) -> bool {
         self.steps.iter().any(|step| step.kind == kind)
     }

@@ -16,7 +16,6 @@ use tally_policy::Bundle;
 /// The subject of a check against a completed entry of `ceremonies.toml`.
 pub const ENTRY: &str = "bundle entry";
 
-/// The result of a verification.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Report {
     /// The checks, in the order in which they are shown.
@@ -25,20 +24,17 @@ pub struct Report {
     pub outsiders: Vec<ApproverName>,
 }
 
-/// One check.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Check {
     /// The ID of the step that it concerns, if any.
     pub step: Option<String>,
     /// Its topic, in one or two words.
     pub subject: &'static str,
-    /// Its result.
     pub status: Status,
     /// A sentence without a full stop.
     pub text: String,
 }
 
-/// The result of a check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Status {
     /// Signatures or logs confirm it.
@@ -47,7 +43,6 @@ pub enum Status {
     Statement,
     /// The verifier should know it. It is not a failure.
     Note,
-    /// The check failed.
     Failed,
 }
 

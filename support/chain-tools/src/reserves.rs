@@ -40,7 +40,6 @@ pub enum BadProofFile {
         number: usize,
         /// The entry's address, made safe to print.
         address: String,
-        /// The reason that it is invalid.
         why: &'static str,
     },
 }
@@ -68,7 +67,6 @@ impl Proof {
         Some(Self { address: address.into(), format, message: challenge.message(address), signature })
     }
 
-    /// The address.
     pub fn address(&self) -> &str {
         &self.address
     }
@@ -155,7 +153,6 @@ impl ProofFile {
         Self::new(Challenge::new(chain, &document.challenge, document.block.as_deref())?, document.proofs)
     }
 
-    /// The file's text.
     pub fn to_json(&self) -> String {
         let document = Document {
             r#type: FILE_TYPE.into(),

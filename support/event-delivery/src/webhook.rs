@@ -23,7 +23,6 @@ const SECRETS_MAX: usize = 2;
 )]
 pub struct BadSecret;
 
-/// The secrets of one endpoint.
 pub struct Secrets(Vec<Zeroizing<Vec<u8>>>);
 
 impl Secrets {

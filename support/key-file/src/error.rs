@@ -9,7 +9,6 @@ const EXPORT_ADVICE: &str = "From Bitcoin Core, save the output of `listdescript
 /// Why a key file, a passphrase, a path or an address is rejected. It contains positions and counts, but no input.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum KeyFileError {
-    /// The file is too large.
     #[error("the file is larger than {} KiB, so it is not a key file. {EXPORT_ADVICE}", KEY_FILE_MAX_BYTES / 1024)]
     TooLarge,
     /// The file is binary, or has an encoding that cannot be detected.
@@ -27,7 +26,6 @@ pub enum KeyFileError {
     /// There is more than one key, or other text beside the key.
     #[error("expected one key without spaces, but found {0} pieces of text: remove all other text. {EXPORT_ADVICE}")]
     Several(usize),
-    /// A BIP-38 key or a PEM file.
     #[error("BIP-38 keys and PEM files are not supported: export the plain private key from the wallet")]
     Container,
     /// The file begins like JSON, but is malformed.
@@ -47,10 +45,8 @@ pub enum KeyFileError {
         /// `hex` or `Base58`.
         alphabet: &'static str,
     },
-    /// A hex key has the wrong length.
     #[error("the key has {0} hex digits, but a private key has 64, and a seed has 128")]
     HexLength(usize),
-    /// The Base58 checksum does not match.
     #[error("the key's checksum does not match: a character is mistyped, missing or extra")]
     Checksum,
     /// The number is not a valid private key.
@@ -68,7 +64,6 @@ pub enum KeyFileError {
     /// A descriptor or an extended key belongs to a wallet with several keys or with scripts.
     #[error("multisig wallets and script paths cannot be imported: only pkh, wpkh, sh(wpkh) and tr with one key can")]
     Script,
-    /// A Solana key file is malformed.
     #[error("a Solana key file is a JSON array of 64 numbers from 0 to 255")]
     SolanaArray,
     /// The public key in the file is not that of the private key.
@@ -95,7 +90,6 @@ pub enum KeyFileError {
          seeds are not BIP-39: use the output of `electrum getmasterprivate` instead)"
     )]
     WordsChecksum,
-    /// The passphrase file has several lines.
     #[error("the passphrase must be on a single line")]
     PassphraseLines,
     /// A passphrase was given with a format that has none.
@@ -104,7 +98,6 @@ pub enum KeyFileError {
     /// A path is malformed or does not fit the key.
     #[error("{0}")]
     Path(&'static str),
-    /// An EVM address is malformed.
     #[error("the expected address is not valid: {0}")]
     EvmAddress(BadAddress),
     /// The address is mistyped or belongs to another chain.

@@ -74,12 +74,9 @@ fn verdict_name(verdict: DecisionKind) -> &'static str {
     }
 }
 
-/// The result of a case.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CaseReport {
-    /// The file.
     pub file: String,
-    /// The name of the case.
     pub name: String,
     /// The kind of the actual decision.
     pub verdict: DecisionKind,

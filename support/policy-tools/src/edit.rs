@@ -9,25 +9,41 @@ use tally_policy::internals::{BUNDLE, CONSOLE, GROUPS, LIMITS, file_text, line_e
 use tally_policy::{BundleError, Files, Problem};
 use toml::Value;
 
-/// One change.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Deserialize)]
 #[serde(tag = "edit", rename_all = "snake_case", deny_unknown_fields)]
-#[expect(missing_docs, reason = "the fields are defined in the files")]
 pub enum Edit {
     /// Puts an address or account on a list; the name may be empty.
-    AddPayee { list: String, address: String, name: String },
+    AddPayee {
+        list: String,
+        address: String,
+        name: String,
+    },
     /// Removes an address or account from a list.
-    RemovePayee { list: String, address: String },
+    RemovePayee {
+        list: String,
+        address: String,
+    },
     /// Sets a limit's `max` or `count`.
-    SetLimit { id: String, max: String },
+    SetLimit {
+        id: String,
+        max: String,
+    },
     /// Adds a `[[passkey]]` entry, creates its user if necessary, and adds the user to these groups.
-    Enrol { entry: String, groups: BTreeSet<String> },
-    /// Removes the passkey with this `id`.
-    RemovePasskey { id: String },
+    Enrol {
+        entry: String,
+        groups: BTreeSet<String>,
+    },
+    RemovePasskey {
+        id: String,
+    },
     /// Removes a user, with all group memberships and passkeys.
-    RemovePerson { name: String },
+    RemovePerson {
+        name: String,
+    },
     /// Sets the bundle's version.
-    Version { version: u64 },
+    Version {
+        version: u64,
+    },
 }
 
 impl Edit {

@@ -25,9 +25,7 @@ const ATTEMPTS_MAX: usize = 64;
 /// A bundle, with the files that it was loaded from.
 #[derive(Clone, Copy)]
 pub struct BundleSource<'a> {
-    /// The loaded bundle.
     pub bundle: &'a Bundle,
-    /// Its files.
     pub files: &'a Files,
 }
 
@@ -52,7 +50,6 @@ pub struct BundlePair {
 
 /// A change that could not be moved to the first bundle.
 pub struct DeferredChange {
-    /// The change.
     pub change: Change,
     /// Why it has to wait.
     pub reason: Text,

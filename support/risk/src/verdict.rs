@@ -19,7 +19,6 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    /// Every verdict.
     pub const ALL: [Self; 5] = [Self::Usual, Self::Burst, Self::Large, Self::NewPayee, Self::Lookalike];
 
     /// The name that rules read.

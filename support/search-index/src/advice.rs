@@ -43,7 +43,6 @@ pub struct PaidBefore {
     pub address: String,
     /// The asset's symbol.
     pub asset: String,
-    /// The number of payments.
     pub count: i64,
     /// Their exact sum.
     pub amount: String,

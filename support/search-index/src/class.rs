@@ -20,7 +20,6 @@ const CHOICES_MAX: usize = 2_000;
 /// The values that occur in the requests of a scope, in alphabetical order.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Choices {
-    /// The names of keys.
     pub keys: Vec<String>,
     /// The CAIP-2 IDs of chains.
     pub chains: Vec<String>,

@@ -40,7 +40,6 @@ pub(crate) const JOINED: &str =
 /// The known gaps of a log.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Coverage {
-    /// The node.
     pub node: String,
     /// Whether it is or was a witness.
     pub witness: bool,

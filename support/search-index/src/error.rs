@@ -5,7 +5,6 @@ use tally_domain::{Reason, Refusal};
 /// The reason that an index operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ActivityError {
-    /// The index database failed.
     #[error("the search index database failed: {0}")]
     Database(#[from] rusqlite::Error),
     /// The index file could not be accessed.
@@ -22,7 +21,6 @@ pub enum ActivityError {
     /// A search field is invalid.
     #[error("`{field}` must be {expected}")]
     Filter {
-        /// The field's name.
         field: &'static str,
         /// A description of the valid values.
         expected: &'static str,

@@ -4,10 +4,8 @@ use serde_json::Value;
 use tally_domain::UnixMillis;
 use tally_events::Kind;
 
-/// An event to be indexed.
 #[derive(Debug, Clone)]
 pub struct IndexEvent {
-    /// Its type.
     pub kind: Kind,
     /// Position of its audit log entry.
     pub entry: u64,

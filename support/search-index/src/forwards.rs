@@ -22,11 +22,8 @@ const IN_DOUBT_MAX: u32 = 20;
 /// The forwards of one token domain over one route.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct RouteForwards {
-    /// The domain's tenant.
     pub tenant: String,
-    /// The token domain.
     pub domain: String,
-    /// The route.
     pub route: String,
     /// The number of forwards with each result.
     pub counts: Vec<ForwardCount>,
@@ -43,7 +40,6 @@ pub struct ForwardCount {
     pub result: String,
     /// The HTTP status of an answer.
     pub status: Option<u16>,
-    /// The number of forwards.
     pub count: i64,
 }
 
@@ -54,7 +50,6 @@ pub struct Forward {
     pub id: String,
     /// The time of its result, in Unix milliseconds.
     pub time: i64,
-    /// The requesting client.
     pub client: String,
     /// As [`ForwardCount::result`].
     pub result: String,
@@ -62,7 +57,6 @@ pub struct Forward {
     pub status: Option<u16>,
     /// The amount; empty if the route has none.
     pub amount: String,
-    /// The currency of the amount.
     pub currency: String,
 }
 

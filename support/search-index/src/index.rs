@@ -14,7 +14,6 @@ use std::path::Path;
 use tally_domain::{Refusal, UnixMillis};
 use tally_events::{IndexPage, Unread};
 
-/// The index of one log.
 pub struct Index {
     pub(crate) connection: Connection,
     /// The time of the first entry that the node has not dropped, if it has dropped any.

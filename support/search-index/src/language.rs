@@ -3,10 +3,8 @@
 use crate::report::money;
 use crate::{coverage, csv, merge};
 
-/// A language.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Deserialize)]
 pub enum Language {
-    /// English.
     #[default]
     #[serde(rename = "en")]
     English,

@@ -26,7 +26,6 @@ const BUCKETS_MAX: usize = 91;
 /// The longest period of a query. The extra day allows for changes of a time zone's offset.
 const SPAN_MAX_MS: u64 = (BUCKETS_MAX as u64 + 1) * DAY_MS;
 
-/// The outflow in a period.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Outflow {
     /// One series for each chain and asset that has any outflow or funding.

@@ -19,7 +19,6 @@ pub struct Presentation {
     pub coverage: Coverage,
 }
 
-/// The prices of a bundle.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct PriceList {
     /// The code of the prices' currency.

@@ -44,7 +44,6 @@ pub enum KeyRows {
     IfFew,
 }
 
-/// A time range.
 #[derive(Debug, Clone, Copy)]
 pub struct Period {
     /// The start, inclusive.
@@ -56,7 +55,6 @@ pub struct Period {
 /// The log that a report is made from.
 #[derive(Debug, Clone)]
 pub struct LogRoot {
-    /// The node that owns the log.
     pub node: NodeName,
     /// Number of log entries.
     pub size: u64,
@@ -66,12 +64,10 @@ pub struct LogRoot {
     pub checkpoint: String,
 }
 
-/// A report.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Report {
     /// Its heading, with the period.
     pub title: String,
-    /// Its tables.
     pub tables: Vec<Table>,
     /// Whether the summary's remark names a gap in the node's log.
     pub has_gaps: bool,
@@ -124,7 +120,6 @@ struct Counts {
     backups: Changes,
 }
 
-/// The decisions of one approver.
 #[derive(Default)]
 struct Decisions {
     approvals: u64,

@@ -42,7 +42,6 @@ pub struct Filter {
     pub by_signature: bool,
     /// A state. `signed` also matches `sent`, `final` and `unpaid`, which clients report.
     pub state: String,
-    /// The key's name.
     pub key: String,
     /// `payment`, `admin` or `other`.
     pub kind: String,
@@ -62,9 +61,7 @@ pub struct Filter {
     pub most: String,
 }
 
-/// One payment of a request.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-#[expect(missing_docs, reason = "as in events")]
 pub struct Payment {
     pub asset: String,
     pub amount: String,
@@ -81,17 +78,13 @@ pub struct Entry {
     pub time: i64,
     /// The time of its first signature.
     pub signed: Option<i64>,
-    /// Its tenant.
     pub tenant: String,
     /// Its id, in hex.
     pub id: String,
     /// The digest of its intent, in hex.
     pub intent: String,
-    /// The requesting client.
     pub client: String,
-    /// The requested action.
     pub action: String,
-    /// The key's name.
     pub key: String,
     /// Its state, such as `waiting` or `signed`.
     pub state: String,
@@ -151,7 +144,6 @@ impl Entry {
     }
 }
 
-/// One event in a request's history.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct HistoryEvent {
     /// Position of its audit log entry.

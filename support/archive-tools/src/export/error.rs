@@ -7,7 +7,6 @@ use tally_audit::export::EntryTooLarge;
 
 /// Why a log was not exported. The entries that were exported earlier are never changed.
 #[derive(Debug, thiserror::Error)]
-#[allow(missing_docs, reason = "each message says what its variant and its fields are")]
 pub enum ExportError {
     #[error("cannot read or write {}: {error}", path.display())]
     Io { path: PathBuf, error: io::Error },
@@ -42,7 +41,6 @@ pub enum ExportError {
 
 /// How a log contradicts an earlier export.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs, reason = "each message says what its variant and its fields are")]
 pub enum Conflict {
     #[error("it has only {size}")]
     Shorter { size: u64 },

@@ -11,7 +11,6 @@ use tally_domain::{Digest, UnixMillis};
 
 /// A defect of an archive.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs, reason = "each message says what its variant and its fields are")]
 pub enum Problem {
     #[error("the segment with entries {} to {} is missing", entries.start, entries.end.saturating_sub(1))]
     Gap { entries: Range<u64> },

@@ -10,7 +10,6 @@ use tally_domain::{Digest, Incarnation, NodeName};
 /// The number of PCRs in the TPM of a PC or a server.
 const PCR_COUNT: usize = 24;
 
-/// A file of pins.
 #[derive(Debug)]
 pub struct Pins {
     /// At least one entry, each with another identity key.
@@ -20,7 +19,6 @@ pub struct Pins {
 /// The pins for one audit log.
 #[derive(Debug)]
 pub struct NodePins {
-    /// The node.
     pub name: NodeName,
     /// Its identity key. A new machine counts its starts from 1 again, and must not inherit the old one's exemptions.
     pub identity: VerifyingKey,

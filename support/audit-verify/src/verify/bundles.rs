@@ -10,7 +10,6 @@ use tally_domain::{Digest, UnixMillis};
 /// The parts of a bundle that the check needs. The caller has verified the admins' signatures.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BundleFacts {
-    /// Identifies the bundle.
     pub name: BundleName,
     /// Its edition, which fixes how the nodes vote on its successor.
     pub edition: tally_domain::Edition,

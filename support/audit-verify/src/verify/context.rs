@@ -56,7 +56,6 @@ impl<'a> Context<'a> {
         }))
     }
 
-    /// The machine that has this name in a roster.
     pub(super) fn id_in(&self, roster: &RosterRef, node: &NodeName) -> MachineId {
         let mut names = self.roster_names.borrow_mut();
         if names.len() >= ROSTER_NAMES_MAX {

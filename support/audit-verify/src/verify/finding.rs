@@ -33,7 +33,6 @@ pub struct Finding {
     pub node: NodeName,
     /// Index of the audit log entry, or `None` for the log as a whole.
     pub entry_index: Option<u64>,
-    /// The fault.
     pub problem: Problem,
 }
 

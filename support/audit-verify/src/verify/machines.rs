@@ -33,7 +33,6 @@ pub(super) struct Machine {
 codec!(struct Machine { node, identity });
 
 impl Machine {
-    /// The machine that has this name in a roster.
     pub(super) fn in_roster(roster: &Roster, node: &NodeName) -> Self {
         Self { node: node.clone(), identity: roster.node(node).map(|member| member.identity.to_string()) }
     }

@@ -23,7 +23,6 @@ pub(super) const WARNINGS: List<MachineId, Warning> = List::new(Tag::Warnings);
 /// The totals of one log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Intents received.
     pub intents: u64,
     /// Decisions that permitted a request.
     pub permits: u64,
@@ -56,7 +55,6 @@ pub struct Summary {
     pub entries: u64,
     /// Merkle root of the entries.
     pub root: Digest,
-    /// The totals.
     pub counts: Counts,
     id: MachineId,
 }
@@ -102,7 +100,6 @@ impl<'a> Verified<'a> {
         RETIREMENTS.items(&self.cx.db, log.id)
     }
 
-    /// The starts of the node.
     pub fn starts(&self, log: &Summary) -> impl Iterator<Item = StartLine> {
         STARTS.items(&self.cx.db, log.id)
     }
@@ -189,14 +186,11 @@ pub struct Report {
     pub warnings: Vec<Warning>,
 }
 
-/// One permitted request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PermitLine {
     /// Index of the audit log entry.
     pub entry_index: u64,
-    /// Tenant of the request.
     pub tenant: Tenant,
-    /// The request.
     pub request_id: RequestId,
     /// The rule that permitted it.
     pub rule: String,
@@ -206,7 +200,6 @@ pub struct PermitLine {
     pub attestations: Vec<String>,
 }
 
-/// One approval or rejection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ApprovalLine {
     /// The decision that the approver signed.
@@ -222,9 +215,7 @@ pub struct ApprovalLine {
 pub struct RetirementLine {
     /// Index of the audit log entry.
     pub entry_index: u64,
-    /// Time of the entry.
     pub time: UnixMillis,
-    /// The key.
     pub key: KeyName,
     /// The state that the node has reached.
     pub state: RetirementState,
@@ -237,7 +228,6 @@ pub struct RetirementLine {
 pub struct StartLine {
     /// Index of the audit log entry.
     pub entry_index: u64,
-    /// The number of the start.
     pub incarnation: Incarnation,
     /// The digest of the boot certificate, which a quote must have as its nonce.
     pub nonce: Digest,
@@ -245,14 +235,11 @@ pub struct StartLine {
     pub quote: Option<BootQuote>,
 }
 
-/// One refused request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RefusalLine {
     /// Index of the audit log entry.
     pub entry_index: u64,
-    /// Tenant of the request.
     pub tenant: Tenant,
-    /// The request.
     pub request_id: RequestId,
     /// A [`tally_domain::Reason`] code.
     pub reason: String,

@@ -11,10 +11,8 @@ use tally_domain::{ApproverName, ClientId, Digest, Edition, Intent, UnixMillis};
 /// A policy bundle's approvers, risk providers and rules. The caller implements it, because this crate does not parse
 /// bundles.
 pub trait BundleRules {
-    /// Returns the bundle's digest.
     fn bundle(&self) -> Digest;
 
-    /// Returns the bundle's edition.
     fn edition(&self) -> Edition;
 
     /// The longest validity of an intent that approvals can permit under `rule`, which may be a comma-separated list.

@@ -12,7 +12,6 @@ pub struct Warning {
     pub node: NodeName,
     /// Index of the audit log entry.
     pub entry_index: u64,
-    /// The event.
     pub kind: WarningKind,
 }
 
@@ -50,7 +49,6 @@ pub enum WarningKind {
     NodeExcluded {
         /// The bundle's number.
         version: u64,
-        /// The node.
         node: NodeName,
     },
     /// The node started under a policy that is not one of the trusted bundles.
@@ -58,14 +56,10 @@ pub enum WarningKind {
         "the node started under policy {bundle}, which the admins have not signed, so no approvals were checked until \
          its next start; this is expected only in a development setup"
     )]
-    UnsignedPolicy {
-        /// The policy's digest.
-        bundle: Digest,
-    },
+    UnsignedPolicy { bundle: Digest },
     /// The node started at the HSM level `shares`, so the erasures in its log are only deletions from its store.
     #[error("the node started at the HSM level shares, and {}", HsmLevel::CANNOT_ERASE)]
     CannotErase,
-    /// The node's clock went back.
     #[error("the node's clock went back by {}", format_duration(*.ms))]
     ClockWentBack {
         /// The size of the jump, in milliseconds.
@@ -76,24 +70,15 @@ pub enum WarningKind {
         "the node signed request {request} with key {key} after other nodes had retired it; ask whether it was cut \
          off from them by a network fault"
     )]
-    SignedAfterRetirement {
-        /// The key.
-        key: KeyName,
-        /// The request.
-        request: RequestId,
-    },
-    /// A peer was banned.
+    SignedAfterRetirement { key: KeyName, request: RequestId },
     #[error("{peer} was banned for key {key}")]
     Banned {
-        /// The peer.
         peer: NodeName,
         /// The key that the ban applies to.
         key: KeyName,
     },
-    /// The operator of the node has lifted a ban.
     #[error("the ban of {peer} for key {key} was lifted by the node's operator; ask why")]
     BanLifted {
-        /// The peer that was banned.
         peer: NodeName,
         /// The key that the ban applied to.
         key: KeyName,
@@ -103,10 +88,7 @@ pub enum WarningKind {
         "the node voted for request {request}, but the quorum certificate of its signature is not in this log; \
          verify this log together with the other signers' logs"
     )]
-    CertificateElsewhere {
-        /// The request.
-        request: RequestId,
-    },
+    CertificateElsewhere { request: RequestId },
     /// The node was restored from an older copy, and another node's operator has accepted it.
     #[error(
         "the node was restored from an older copy: its log resumes at entry {resumes_at}; {accepted_by} had seen \
@@ -143,7 +125,6 @@ pub enum WarningKind {
     /// A KEK version changed its state without a request.
     #[error("version {number} of KEK {kek} changed its state because of a restore; confirm that one took place")]
     KekChangedByRestore {
-        /// The KEK.
         kek: KeyName,
         /// The version.
         number: KekNumber,
@@ -154,36 +135,22 @@ pub enum WarningKind {
          older copy, and operators have accepted the restore",
         .attempt.0
     )]
-    LostInRestore {
-        /// The node.
-        node: NodeName,
-        /// The request.
-        request: RequestId,
-        /// The attempt number.
-        attempt: Attempt,
-    },
+    LostInRestore { node: NodeName, request: RequestId, attempt: Attempt },
     /// The node's log lacks something from before an accepted restore, and the times do not show that the restore erased it.
     #[error(
         "{node}'s log lacks its part in this entry, which precedes a restore that operators have accepted; its time is \
          outside the period that the restore has erased, so either a clock was wrong or the copy had been altered"
     )]
-    MissingBeforeRestore {
-        /// The node.
-        node: NodeName,
-    },
+    MissingBeforeRestore { node: NodeName },
     /// The nodes replaced their permanent votes for a bundle's successor.
     #[error("policy bundle {version} became active by a revote, which needs the consent of each voter's operator")]
-    Revote {
-        /// The bundle's version.
-        version: u64,
-    },
+    Revote { version: u64 },
     /// The node voted for a part of a limit again, because it had lost its first vote in a restore.
     #[error(
         "{node} voted for overlapping reservations for requests {request} and {other}: it lost the earlier vote in a \
          restore that operators have accepted"
     )]
     ReservedAgainAfterRestore {
-        /// The node.
         node: NodeName,
         /// The later request.
         request: RequestId,
@@ -196,24 +163,14 @@ pub enum WarningKind {
         "{node}'s log no longer has a message that it signed about a freeze, a veto or a change of a key: \
          it was restored from an older copy, and operators have accepted the restore"
     )]
-    MessageLostInRestore {
-        /// The node.
-        node: NodeName,
-    },
+    MessageLostInRestore { node: NodeName },
     /// A node took part in something at the very end of these logs, and its own log ends before that.
     #[error(
         "{node}'s log ends just before it took part in request {request}, attempt {}; this is harmless if the nodes \
          were running during the export; export again to include it",
         .attempt.0
     )]
-    NotYetInOwnLog {
-        /// The node.
-        node: NodeName,
-        /// The request.
-        request: RequestId,
-        /// The attempt number.
-        attempt: Attempt,
-    },
+    NotYetInOwnLog { node: NodeName, request: RequestId, attempt: Attempt },
     /// A node signed a message about a freeze, a veto or a change of a key at the very end of these logs, and
     /// its own log ends before that.
     #[error(
@@ -221,19 +178,13 @@ pub enum WarningKind {
          ends just before the entry that would record it; this is harmless if the nodes were running during the \
          export; export again to include it"
     )]
-    MessageNotYetInOwnLog {
-        /// The node.
-        node: NodeName,
-    },
+    MessageNotYetInOwnLog { node: NodeName },
     /// A node voted for a permissive change before its time lock had expired.
     #[error(
         "the node voted for policy version {version} before its time lock expired; this is expected only in a \
          development setup"
     )]
-    VotedEarly {
-        /// The bundle's version.
-        version: u64,
-    },
+    VotedEarly { version: u64 },
     /// A node voted for a renewal while it knew of a pending change.
     #[error(
         "the node voted for renewal version {version} while version {pending} was pending; this is expected only if \
@@ -247,10 +198,7 @@ pub enum WarningKind {
     },
     /// The key of a signature is certified in none of the logs that were given.
     #[error("key {key} is not certified in this log; verify the key with its participants' logs")]
-    KeyElsewhere {
-        /// The key.
-        key: KeyName,
-    },
+    KeyElsewhere { key: KeyName },
 }
 
 codec!(struct Warning { node, entry_index, kind });

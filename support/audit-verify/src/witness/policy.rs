@@ -39,18 +39,15 @@ pub enum BadPolicy {
     /// Larger than [`POLICY_MAX_BYTES`].
     #[error("the witness policy is larger than {} bytes", POLICY_MAX_BYTES)]
     Oversized,
-    /// Not text.
     #[error("the witness policy is not valid text; save it as UTF-8")]
     Encoding,
     /// No line defines the quorum.
     #[error("the witness policy has no quorum; end it with `quorum NAME`, which names a log witness or a group")]
     NoQuorum,
-    /// A line is invalid.
     #[error("line {number}: {problem}")]
     Line {
         /// The line, counted from 1.
         number: usize,
-        /// What is wrong with it.
         problem: String,
     },
 }
@@ -64,7 +61,6 @@ pub struct Witnessed {
     pub quorum: Quorum,
 }
 
-/// A verified cosignature.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cosignature {
     /// The log witness's name in the policy.

@@ -22,7 +22,6 @@ pub enum Reply<'a> {
     Conflict(u64),
     /// It does not know the origin or the key.
     NotRegistered,
-    /// Anything else.
     Failed,
 }
 

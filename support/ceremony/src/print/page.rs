@@ -8,7 +8,6 @@ const STYLE: &str = include_str!("style.css");
 const HEADER_MAX_CHARS: usize = 60;
 
 pub(super) struct Page<'a> {
-    /// The kind of document.
     pub(super) kind: &'a str,
     pub(super) title: &'a str,
     pub(super) header: String,

@@ -8,7 +8,6 @@ use tally_domain::key::KeyRecord;
 use tally_domain::{ExactNetwork, KeySpec, NodeName, Scheme};
 
 impl KeySummary {
-    /// Summarizes a key.
     pub fn of(key: &KeyRecord) -> Self {
         let on_bitcoin = |kind| ("bitcoin", bitcoin::address(&key.public_key, kind, ExactNetwork::Bitcoin).ok());
         let addresses = match key.scheme {
@@ -29,7 +28,6 @@ impl KeySummary {
 }
 
 impl Outcome {
-    /// The recovery key that the outcome names.
     pub fn recovery_key(&self) -> Option<HexDigest> {
         match self {
             Self::RecoveryKey { id: recovery_key, .. }

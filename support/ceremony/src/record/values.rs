@@ -43,7 +43,6 @@ impl PersonKey {
         mnemonic(&self.fingerprint())
     }
 
-    /// The key's ID in an envelope.
     pub fn key_id(&self) -> String {
         match self {
             Self::File(key) => key.to_string(),

@@ -2,7 +2,6 @@
 
 use crate::record::Outcome;
 
-/// The type of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum StepType {
@@ -16,7 +15,6 @@ pub enum StepType {
     RecoveryKey,
     /// Checks a custodian's recovery share.
     RecoveryShare,
-    /// Creates the key.
     CreateKey,
     /// Asks the nodes for the one-time keys of an import.
     ImportRequest,
@@ -24,7 +22,6 @@ pub enum StepType {
     OneTimeKey,
     /// Splits the wallet's key.
     Split,
-    /// Imports the key.
     ImportKey,
     /// Identifies a key that the cluster already has.
     ExistingKey,

@@ -1,5 +1,5 @@
 //! Scripts, runs and their verification, through the public interface.
-#![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, missing_docs, reason = "tests fail loudly")]
+#![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, reason = "tests fail loudly")]
 
 mod carried;
 mod inputs;

@@ -119,7 +119,6 @@ pub fn forge(body: &Body, mode: Mode, signer: &str) -> (String, Vec<u8>) {
     (file::name(body, &envelope, &person(signer)), file::encode(&envelope))
 }
 
-/// The events of each node's log.
 pub type Logs = BTreeMap<NodeName, Vec<EventBody>>;
 
 #[derive(Clone)]

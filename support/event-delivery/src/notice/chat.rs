@@ -11,7 +11,6 @@ const CARD_NOTICES_MAX: usize = 20;
 /// does so after the workflow has responded with success.
 const CARD_MAX_BYTES: usize = 13 * 1024;
 
-/// A chat service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ChatService {
     /// A Slack incoming webhook.

@@ -2,7 +2,6 @@
 
 /// The cause of a failure to read a signing key. No text quotes the file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[expect(missing_docs, reason = "each variant's text describes it")]
 pub enum SigningKeyError {
     #[error("the file has more than {} KiB: check that it is the key's file", crate::KEY_FILE_MAX_BYTES / 1024)]
     TooLarge,

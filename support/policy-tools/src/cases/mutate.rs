@@ -13,9 +13,7 @@ use tally_policy::{Bundle, BundleError, Files, SourceLocation};
 /// A threshold in the policy, and a different value with which all cases still pass.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UntestedThreshold {
-    /// The file.
     pub file: String,
-    /// The location in the file.
     pub location: SourceLocation,
     /// The current value.
     pub current: String,

@@ -140,7 +140,6 @@ struct KeyToml {
     home: Option<Spanned<String>>,
 }
 
-/// All cases of all files.
 pub(super) fn all(bundle: &Bundle, files: &Files) -> Result<Vec<Case>, BundleError> {
     let mut cases = Vec::new();
     for path in files.keys().filter(|path| case_file_name(path).is_some()) {

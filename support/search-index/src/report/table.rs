@@ -13,11 +13,9 @@ pub(super) const EMPTY_REMARK: &str = "Nothing in this period.";
 pub struct Table {
     /// Machine-readable name, the same in every language.
     pub id: String,
-    /// Its heading.
     pub title: String,
     /// The headings of its columns. They are the only names that programs have for columns, so they must not change.
     pub columns: Vec<String>,
-    /// Its rows.
     pub rows: Vec<Vec<String>>,
     /// The same rows, with codes such as `final` or `key.refreshed` in place of translated labels.
     pub codes: Vec<Vec<String>>,

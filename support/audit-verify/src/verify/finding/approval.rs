@@ -12,58 +12,35 @@ pub enum ApprovalProblem {
     Invalid(#[from] BadApproval),
     /// The bundle does not name the approver.
     #[error("{approver} is not in groups.toml of the bundle under which the approval was given")]
-    UnknownApprover {
-        /// The approver.
-        approver: ApproverName,
-    },
+    UnknownApprover { approver: ApproverName },
     /// The approval refers to an intent that is not in the log.
     #[error("approver {approver} decided on request {request}, but the log has no earlier entry for that intent")]
-    WithoutIntent {
-        /// The approver.
-        approver: ApproverName,
-        /// The request.
-        request: RequestId,
-    },
+    WithoutIntent { approver: ApproverName, request: RequestId },
     /// A vote names an approval that the log does not have.
     #[error("the vote for request {request} refers to an approval that does not appear earlier in the log")]
-    NotInLog {
-        /// The request.
-        request: RequestId,
-    },
+    NotInLog { request: RequestId },
     /// A vote names an approval of something else, or one that was void by then.
     #[error(
         "the vote for request {request} refers to an approval by {approver} that is not valid for that request: \
          `{field}`"
     )]
     Mismatch {
-        /// The request.
         request: RequestId,
-        /// The approver.
         approver: ApproverName,
         /// The field that does not match.
         field: &'static str,
     },
     /// The node applied a rule without approvals to a request that asks for approval.
     #[error("request {request} asks for approval, but the node proceeded under a rule that requires none")]
-    AskingIgnored {
-        /// The request.
-        request: RequestId,
-    },
-    /// The node proceeded with a request that an approver had rejected.
+    AskingIgnored { request: RequestId },
     #[error("the node proceeded with request {request} after approver {approver} had rejected it")]
-    AfterRejection {
-        /// The request.
-        request: RequestId,
-        /// The approver.
-        approver: ApproverName,
-    },
+    AfterRejection { request: RequestId, approver: ApproverName },
     /// The node counted approvals from an earlier bundle, although the new bundle changed the request's summary.
     #[error(
         "request {request} was permitted with approvals from an earlier bundle, but the log of {witness} shows that \
          its text had changed"
     )]
     TextChanged {
-        /// The request.
         request: RequestId,
         /// The node that logged the new summary's digest.
         witness: NodeName,
@@ -71,17 +48,11 @@ pub enum ApprovalProblem {
     /// The node proceeded with a request that is valid for more than a day, without meeting the conditions for that.
     #[error("the node proceeded with request {request}, which is valid for more than a day, although {why}")]
     Window {
-        /// The request.
         request: RequestId,
         /// The condition that was not met.
         why: &'static str,
     },
     /// The node proceeded with too few approvals, or with the wrong approvers.
     #[error("rule {rule} permitted request {request}, but the request lacks the approvals that the rule requires")]
-    NotEnough {
-        /// The request.
-        request: RequestId,
-        /// The rule.
-        rule: String,
-    },
+    NotEnough { request: RequestId, rule: String },
 }

@@ -9,7 +9,6 @@ use tally_domain::{Digest, NodeName, RequestId};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BundleProblem {
-    /// A signed message fails verification.
     #[error("the signed message about a policy bundle fails verification: {0}")]
     InvalidMessage(BadSignedMessage),
     /// A bundle was activated with too few votes, or with votes that disagree.
@@ -57,10 +56,7 @@ pub enum BundleProblem {
     #[error(
         "policy bundle {digest} does not appear in any log with valid signatures from the previous bundle's admins"
     )]
-    NotSigned {
-        /// The bundle's digest.
-        digest: Digest,
-    },
+    NotSigned { digest: Digest },
     /// The node started under another bundle than it had stopped under.
     #[error("the node started under policy bundle {at_start}, but {at_stop} was active when it stopped")]
     ChangedAtStart {
@@ -83,7 +79,6 @@ pub enum BundleProblem {
     /// A decision used a bundle that was not active at the time.
     #[error("request {request} was decided under policy bundle {bundle}, while {active} was active here")]
     DecidedUnderInactive {
-        /// The request.
         request: RequestId,
         /// The bundle that decided.
         bundle: Digest,
@@ -95,58 +90,35 @@ pub enum BundleProblem {
         "policy bundle {bundle} is a permissive change, but the node treated it as a restrictive change, which does \
          not wait for the time lock"
     )]
-    FalselyRestrictive {
-        /// The bundle.
-        bundle: BundleName,
-    },
+    FalselyRestrictive { bundle: BundleName },
     /// The node logged another node's vote as its own.
     #[error("the vote for a policy bundle was signed by {voter}, not by this node")]
-    ForeignVote {
-        /// The node that signed the vote.
-        voter: NodeName,
-    },
+    ForeignVote { voter: NodeName },
     /// The node voted for a bundle that it knew was vetoed.
     #[error("the node voted for policy bundle {bundle} after it had logged a veto of that bundle")]
-    VotedVetoed {
-        /// The bundle.
-        bundle: BundleName,
-    },
+    VotedVetoed { bundle: BundleName },
     /// The node signed for a bundle without a valid proof, in a past round, or against its own earlier vote.
     #[error("the node signed for policy bundle {bundle} against the rules of the voting rounds")]
-    BrokeRound {
-        /// The bundle.
-        bundle: BundleName,
-    },
+    BrokeRound { bundle: BundleName },
     /// The node used permanent votes after it had annulled them, or voted again without annulling them.
     #[error("the node used both permanent and repeatable votes for policy bundle {bundle} or its rivals")]
-    MixedVotes {
-        /// The bundle.
-        bundle: BundleName,
-    },
+    MixedVotes { bundle: BundleName },
     /// A certificate has permanent votes under edition 4, or is a revote without all remaining nodes.
     #[error("the node activated policy bundle {bundle} with votes that do not count under its predecessor's edition")]
-    WrongKindOfVotes {
-        /// The bundle.
-        bundle: BundleName,
-    },
+    WrongKindOfVotes { bundle: BundleName },
     /// The node voted for a bundle, such as a scheduled renewal, before the start of its validity period.
     #[error("the node voted for policy bundle {bundle} before the start of its validity period")]
-    VotedBeforeStart {
-        /// The bundle.
-        bundle: BundleName,
-    },
+    VotedBeforeStart { bundle: BundleName },
     /// The node issued a veto without first permitting a matching intent.
     #[error("the node vetoed a policy bundle without first permitting a matching intent")]
     VetoNotPermitted,
     /// A node voted for two different successors of one bundle.
     #[error("{voter} voted for two different policy bundles as the successor of {previous}")]
     TwoVotes {
-        /// The voter.
         voter: NodeName,
         /// The bundle before them.
         previous: Digest,
     },
-    /// Two different successors of one bundle became active.
     #[error("two different policy bundles became active as the successor of {previous}; see also the log of {other}")]
     TwoActive {
         /// The bundle before them.

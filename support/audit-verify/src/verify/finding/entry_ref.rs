@@ -8,7 +8,6 @@ use tally_domain::NodeName;
 pub struct EntryRef {
     /// The node that owns the log.
     pub node: NodeName,
-    /// Index of the entry.
     pub entry_index: u64,
 }
 

@@ -8,7 +8,6 @@ use tally_domain::{FreezeName, KekNumber, KeyName, NodeName, RequestId};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum FreezeProblem {
-    /// A signed message fails verification.
     #[error("the signed message about freezes fails verification: {0}")]
     InvalidMessage(BadSignedMessage),
     /// Freezes were lifted by fewer than a majority, or by votes that disagree.
@@ -16,33 +15,20 @@ pub enum FreezeProblem {
     NoMajority(BadSignedMessage),
     /// The node used a key after logging its freeze.
     #[error("key {key} was used for request {request} while freeze {freeze} was in force on this node")]
-    UsedWhileFrozen {
-        /// The request.
-        request: RequestId,
-        /// The key.
-        key: KeyName,
-        /// The freeze.
-        freeze: FreezeName,
-    },
+    UsedWhileFrozen { request: RequestId, key: KeyName, freeze: FreezeName },
     /// The node proceeded to destroy a KEK version after logging the KEK's freeze.
     #[error("version {number} of KEK {kek} was destroyed, or about to be, while freeze {freeze} was in force here")]
     DestroyedWhileFrozen {
-        /// The KEK.
         kek: KeyName,
         /// The version.
         number: KekNumber,
-        /// The freeze.
         freeze: FreezeName,
     },
-    /// The node signed a freeze or an unfreeze vote without first permitting a matching intent.
     #[error("this node signed a freeze or an unfreeze vote without first permitting a matching intent")]
     NotPermitted,
     /// The node logged another node's unfreeze vote as its own.
     #[error("the unfreeze vote was signed by {signer}, not by this node")]
-    ForeignVote {
-        /// The node that signed the vote.
-        signer: NodeName,
-    },
+    ForeignVote { signer: NodeName },
     /// The node signed a message about a freeze, a veto or a change of a key. Its own log continues past that
     /// time but lacks the message.
     #[error(
@@ -50,7 +36,6 @@ pub enum FreezeProblem {
          the message is missing from its own log; entries were removed"
     )]
     MessageRemoved {
-        /// The node that signed it.
         signer: NodeName,
         /// The log entry that contains the message.
         evidence_at: EntryRef,
@@ -61,7 +46,6 @@ pub enum FreezeProblem {
          {evidence_at} shows; the log was truncated, or is an older export (see `--end-tolerance`)"
     )]
     EndsEarly {
-        /// The node that signed it.
         signer: NodeName,
         /// The log entry that contains the message.
         evidence_at: EntryRef,

@@ -12,33 +12,23 @@ pub enum HomeProblem {
          another node's log"
     )]
     ForeignCertificate {
-        /// The request.
         request: RequestId,
         /// The home node that the certificate names.
         home: NodeName,
     },
     /// The node logged a certificate without first logging its own vote.
     #[error("the log contains a quorum certificate for request {request} but no earlier matching vote by this node")]
-    NotVoted {
-        /// The request.
-        request: RequestId,
-    },
+    NotVoted { request: RequestId },
     /// The operation ran without a quorum certificate.
     #[error(
         "request {request} is subject to velocity limits, but the node carried it out without first obtaining a \
          quorum certificate"
     )]
-    Uncertified {
-        /// The request.
-        request: RequestId,
-    },
+    Uncertified { request: RequestId },
     /// The operation differs from the certified one.
     #[error(
         "the operation that the node performed for request {request} differs from what the quorum certificate \
          authorises"
     )]
-    OperationMismatch {
-        /// The request.
-        request: RequestId,
-    },
+    OperationMismatch { request: RequestId },
 }

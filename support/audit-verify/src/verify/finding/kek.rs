@@ -8,109 +8,68 @@ use tally_domain::{KekNumber, KeyName, NodeName, RequestId};
 pub enum KekProblem {
     /// The node acted on a request that it had not permitted.
     #[error("the node acted on request {request} for KEK {kek} without first permitting that intent")]
-    NotPermitted {
-        /// The request.
-        request: RequestId,
-        /// The KEK.
-        kek: KeyName,
-    },
+    NotPermitted { request: RequestId, kek: KeyName },
     /// The operation differs from the intent that the client signed.
     #[error(
         "the operation that the node performed for request {request} with KEK {kek} differs from what the intent \
          specifies"
     )]
-    IntentMismatch {
-        /// The request.
-        request: RequestId,
-        /// The KEK.
-        kek: KeyName,
-    },
+    IntentMismatch { request: RequestId, kek: KeyName },
     /// The log records two KEK operations for one request.
     #[error(
         "request {request} has two outcomes: the log records two KEK operations for it, but a request may be \
          carried out only once"
     )]
-    TwoOutcomes {
-        /// The request.
-        request: RequestId,
-    },
+    TwoOutcomes { request: RequestId },
     /// A version that does not follow the one before.
     #[error(
         "version {number} of KEK {kek} does not follow the previous version; a version number permanently \
          identifies one key"
     )]
     OutOfSequence {
-        /// The KEK.
         kek: KeyName,
         /// The version.
         number: KekNumber,
     },
     /// A version that was never made.
     #[error("the log has no version {number} of KEK {kek}")]
-    NoVersion {
-        /// The KEK.
-        kek: KeyName,
-        /// The version.
-        number: KekNumber,
-    },
-    /// A version was used that was not enabled.
+    NoVersion { kek: KeyName, number: KekNumber },
     #[error("version {number} of KEK {kek} was used for request {request} while it was {state}")]
     NotEnabled {
-        /// The request.
         request: RequestId,
-        /// The KEK.
         kek: KeyName,
         /// The version.
         number: KekNumber,
-        /// The version's state.
         state: &'static str,
     },
-    /// An invalid state transition.
     #[error("invalid state transition: version {number} of KEK {kek} was {event} while it was {state}")]
     InvalidTransition {
-        /// The KEK.
         kek: KeyName,
         /// The version.
         number: KekNumber,
-        /// The version's state.
         state: &'static str,
         /// The logged change.
         event: &'static str,
     },
-    /// A version was destroyed before its scheduled time.
     #[error("version {number} of KEK {kek} was destroyed before its scheduled time")]
     TooEarly {
-        /// The KEK.
         kek: KeyName,
         /// The version.
         number: KekNumber,
     },
-    /// A version changed without a request.
     #[error("version {number} of KEK {kek} was changed without a request")]
     Unrequested {
-        /// The KEK.
         kek: KeyName,
         /// The version.
         number: KekNumber,
     },
     /// No record of the KEK.
     #[error("KEK {kek} was used, but no log contains its quorum certificate")]
-    NoKek {
-        /// The KEK.
-        kek: KeyName,
-    },
+    NoKek { kek: KeyName },
     /// The KEK was used on a node other than its home node.
     #[error("KEK {kek} was used on this node, but its home node is {home}")]
-    NotHome {
-        /// The KEK.
-        kek: KeyName,
-        /// Its home node.
-        home: NodeName,
-    },
+    NotHome { kek: KeyName, home: NodeName },
     /// The first version is not the key in the KEK's quorum certificate.
     #[error("the first version of KEK {kek} differs from the key in its quorum certificate")]
-    OtherKek {
-        /// The KEK.
-        kek: KeyName,
-    },
+    OtherKek { kek: KeyName },
 }

@@ -37,7 +37,6 @@ pub enum Problem {
         /// The index after its last entry.
         end: u64,
     },
-    /// The node is not in the roster.
     #[error("the node is not in the roster; verify with the roster that was active when the log was written")]
     UnknownNode,
     /// Two logs are said to be the same node's.
@@ -70,19 +69,15 @@ pub enum Problem {
         /// The root of the entries.
         found: Digest,
     },
-    /// The entry is malformed.
     #[error("{0}")]
     Entry(#[from] BadLogEntry),
-    /// The entry belongs to another node's log.
     #[error("the entry belongs to the audit log of {claimed}")]
     OtherNode {
         /// The node that it names.
         claimed: NodeName,
     },
-    /// The boot certificate fails verification.
     #[error("the boot certificate fails verification: {0}")]
     BootCert(BadSignedMessage),
-    /// The boot certificate is for another node or start.
     #[error("the boot certificate is for another node or another start of this node")]
     OtherBoot,
     /// A start that is not newer than the one before.
@@ -105,17 +100,10 @@ pub enum Problem {
     IntentDigest,
     /// An intent names detached content that the log does not have.
     #[error("request {request} refers to its content by hash, but the log has no earlier content with that hash")]
-    NoContent {
-        /// The request.
-        request: RequestId,
-    },
+    NoContent { request: RequestId },
     /// A request was permitted, but its intent is not in the log.
     #[error("request {request} was permitted, but the log has no earlier intent with that digest")]
-    PermitWithoutIntent {
-        /// The request.
-        request: RequestId,
-    },
-    /// A permitted intent fails verification.
+    PermitWithoutIntent { request: RequestId },
     #[error("the log records that the node permitted a request whose signed intent fails verification: {0}")]
     Intent(#[from] BadIntent),
     /// The node permitted a request from a client that is not in the roster.
@@ -126,90 +114,51 @@ pub enum Problem {
     },
     /// The node permitted a request for a tenant that the client may not act for.
     #[error("a permitted intent of {client} is for a tenant that it may not act for")]
-    OtherTenant {
-        /// The client.
-        client: ClientId,
-    },
+    OtherTenant { client: ClientId },
     /// The record and the intent of its digest do not agree.
     #[error("the record of request {request} differs from its intent in `{field}`")]
     IntentMismatch {
-        /// The request.
         request: RequestId,
         /// The field that differs.
         field: &'static str,
     },
-    /// The cancellation fails verification.
     #[error("the cancellation fails verification: {0}")]
     Cancellation(BadCancellation),
     /// The reported outcome fails verification.
     #[error("the reported outcome of a transaction is not signed by a client of the request's tenant")]
     Outcome,
-    /// The node proceeded with a request that its client had cancelled.
     #[error("the node proceeded with request {request} after its client had cancelled it")]
-    AfterCancellation {
-        /// The request.
-        request: RequestId,
-    },
+    AfterCancellation { request: RequestId },
     /// The risk provider attestations in an intent contradict the decision to permit it.
     #[error("request {request} was permitted, but its risk provider attestations contradict that decision: {detail}")]
     ContradictsAttestations {
-        /// The request.
         request: RequestId,
         /// The rule, and what it needs.
         detail: String,
     },
-    /// The vote fails verification.
     #[error("the vote fails verification: {0}")]
     Vote(BadSignedMessage),
     /// The node logged a vote as its own, but another node or another incarnation signed it.
     #[error("the vote was signed by {voter}, not by this node since its last logged start")]
-    OtherVoter {
-        /// The voter.
-        voter: NodeName,
-    },
+    OtherVoter { voter: NodeName },
     /// The node voted for a request that it had not permitted.
     #[error("the node voted for request {request} without having permitted that intent under that bundle")]
-    VoteNotPermitted {
-        /// The request.
-        request: RequestId,
-    },
+    VoteNotPermitted { request: RequestId },
     /// A node signed two different votes for one attempt.
     #[error("{voter} signed two different votes for request {request}, attempt {}: keep both logs as evidence", .attempt.0)]
-    TwoVotes {
-        /// The voter.
-        voter: NodeName,
-        /// The request.
-        request: RequestId,
-        /// The attempt number.
-        attempt: Attempt,
-    },
+    TwoVotes { voter: NodeName, request: RequestId, attempt: Attempt },
     /// Two requests were certified with overlapping reservations in a limit bucket.
     #[error(
         "requests {request} and {other} were certified with overlapping reservations in limit bucket {bucket}: the \
          limit was exceeded"
     )]
-    ReservationsOverlap {
-        /// The limit bucket.
-        bucket: Digest,
-        /// The request.
-        request: RequestId,
-        /// The other request.
-        other: RequestId,
-    },
+    ReservationsOverlap { bucket: Digest, request: RequestId, other: RequestId },
     /// One node voted for overlapping reservations of two requests.
     #[error(
         "{voter} voted for overlapping reservations on a limit for requests {request} and {other}: it is malicious \
          or was restored from an older copy; keep its votes as evidence"
     )]
-    ReservedTwice {
-        /// The voter.
-        voter: NodeName,
-        /// The request.
-        request: RequestId,
-        /// The other request.
-        other: RequestId,
-    },
-    /// The quorum certificate fails verification.
+    ReservedTwice { voter: NodeName, request: RequestId, other: RequestId },
     #[error("the quorum certificate fails verification: {0}")]
     Certificate(#[from] BadCertificate),
     /// The quorum certificate is for a different request or attempt than the entry names.
@@ -225,14 +174,9 @@ pub enum Problem {
     NotASigner,
     /// The node released a partial signature without first logging its own vote.
     #[error("the node released a partial signature for request {request} without a record of its own matching vote")]
-    ReleaseWithoutVote {
-        /// The request.
-        request: RequestId,
-    },
-    /// One request was certified for two different digests.
+    ReleaseWithoutVote { request: RequestId },
     #[error("request {request} was certified for two different digests; see also the log of {other}")]
     TwoDigests {
-        /// The request.
         request: RequestId,
         /// The node whose log has the other certificate.
         other: NodeName,
@@ -242,140 +186,68 @@ pub enum Problem {
         "the nonce of request {request} is also used by request {other}: freeze the key and move its funds to a new \
          one; two ECDSA signatures with the same nonce reveal the private key"
     )]
-    NonceReused {
-        /// The request.
-        request: RequestId,
-        /// The other request.
-        other: RequestId,
-    },
+    NonceReused { request: RequestId, other: RequestId },
     /// Two partial signatures with one nonce.
     #[error(
         "two different partial signatures were released for request {request} with one nonce: freeze the key and \
          move its funds to a new one"
     )]
-    TwoPartials {
-        /// The request.
-        request: RequestId,
-    },
-    /// The promise to abandon an attempt fails verification.
+    TwoPartials { request: RequestId },
     #[error("a node's promise to abandon a signing attempt fails verification: {0}")]
     Abandonment(BadSignedMessage),
-    /// A node released a partial signature for an attempt that it had promised to abandon.
     #[error("{node} released a partial signature for request {request}, attempt {}, which it had promised to abandon", .attempt.0)]
-    ReleasedAndAbandoned {
-        /// The node.
-        node: NodeName,
-        /// The request.
-        request: RequestId,
-        /// The attempt number.
-        attempt: Attempt,
-    },
-    /// The signature does not verify.
+    ReleasedAndAbandoned { node: NodeName, request: RequestId, attempt: Attempt },
     #[error("the signature of request {request} does not verify under the recorded public key")]
-    Signature {
-        /// The request.
-        request: RequestId,
-    },
-    /// One request has two different signatures.
+    Signature { request: RequestId },
     #[error("request {request} has two different signatures; see also the log of {other}")]
     TwoSignatures {
-        /// The request.
         request: RequestId,
         /// The node whose log has the other signature.
         other: NodeName,
     },
     /// The signature is not over what was certified.
     #[error("the signature of request {request} does not cover the digest in its quorum certificate")]
-    NotCertified {
-        /// The request.
-        request: RequestId,
-    },
+    NotCertified { request: RequestId },
     /// A key in an HSM signed what its node had not permitted.
     #[error("the node signed request {request} with a key in its HSM without first permitting that intent")]
-    SignatureNotPermitted {
-        /// The request.
-        request: RequestId,
-    },
+    SignatureNotPermitted { request: RequestId },
     /// An HSM key signed on a node other than its home node.
     #[error("request {request} is signed with key {key}, whose home node is {home}")]
-    NotHome {
-        /// The request.
-        request: RequestId,
-        /// The key.
-        key: KeyName,
-        /// The key's home node.
-        home: NodeName,
-    },
+    NotHome { request: RequestId, key: KeyName, home: NodeName },
     /// One node assigned the same name to two different keys.
     #[error("{voter} gave the name {key} to two different keys: keep both logs as evidence")]
-    NameAssignedTwice {
-        /// The voter.
-        voter: NodeName,
-        /// The name.
-        key: KeyName,
-    },
-    /// No log has a certificate for the signature.
+    NameAssignedTwice { voter: NodeName, key: KeyName },
     #[error("the signature of request {request} has no quorum certificate in any log")]
-    NoCertificate {
-        /// The request.
-        request: RequestId,
-    },
+    NoCertificate { request: RequestId },
     /// Two signatures of a key share r (ECDSA) or R (Ed25519).
     #[error("key {key} signed requests {request} and {other} with the same nonce: the key is exposed, move the funds")]
-    SameNonce {
-        /// The key.
-        key: KeyName,
-        /// The request.
-        request: RequestId,
-        /// The other request.
-        other: RequestId,
-    },
+    SameNonce { key: KeyName, request: RequestId, other: RequestId },
     /// A fault concerning a restore from an older copy.
     #[error("{0}")]
     Restore(#[from] RestoreProblem),
-    /// The key record fails verification.
     #[error("the key record fails verification: {0}")]
     Key(BadSignedMessage),
-    /// The key record is another cluster's.
     #[error("the record of key {key} belongs to another cluster")]
-    OtherCluster {
-        /// The key.
-        key: KeyName,
-    },
+    OtherCluster { key: KeyName },
     /// A share of a key that the node takes no part in.
     #[error("the record of key {key} does not name this node")]
-    NotAParticipant {
-        /// The key.
-        key: KeyName,
-    },
+    NotAParticipant { key: KeyName },
     /// The node made a key, or a share of one, that it had not permitted.
     #[error("the node made key {key}, or a share of it, without first permitting a matching intent")]
-    KeyNotPermitted {
-        /// The key.
-        key: KeyName,
-    },
+    KeyNotPermitted { key: KeyName },
     /// A key's record differs from the import that the node permitted, or is marked as imported without one.
     #[error("the record of key {key} does not match an import that this node has permitted")]
-    ImportMismatch {
-        /// The key.
-        key: KeyName,
-    },
+    ImportMismatch { key: KeyName },
     /// Two different certified key records have the same name.
     #[error("key {key} has two different certified records; see also the log of {other}")]
     TwoKeys {
-        /// The key.
         key: KeyName,
         /// The node whose log has the other record.
         other: NodeName,
     },
     /// The signature's public key is not the certified key's child.
     #[error("request {request} is signed under a public key that is not the certified key {key} at its path")]
-    OtherKey {
-        /// The request.
-        request: RequestId,
-        /// The key.
-        key: KeyName,
-    },
+    OtherKey { request: RequestId, key: KeyName },
     /// The node voted, and its own log continues past that time but lacks the vote.
     #[error(
         "{voter} voted for request {request}, attempt {}, as {evidence_at} shows, but its own log does not contain \
@@ -383,11 +255,8 @@ pub enum Problem {
         .attempt.0
     )]
     VoteRemoved {
-        /// The voter.
         voter: NodeName,
-        /// The request.
         request: RequestId,
-        /// The attempt number.
         attempt: Attempt,
         /// Where its vote is.
         evidence_at: EntryRef,
@@ -399,11 +268,8 @@ pub enum Problem {
         .attempt.0
     )]
     ReleaseRemoved {
-        /// The signer.
         signer: NodeName,
-        /// The request.
         request: RequestId,
-        /// The attempt number.
         attempt: Attempt,
         /// Where the signature is.
         evidence_at: EntryRef,
@@ -414,16 +280,7 @@ pub enum Problem {
          truncated, or it is an older export (see `--end-tolerance`)",
         .attempt.0
     )]
-    EndsEarly {
-        /// The node.
-        node: NodeName,
-        /// The request.
-        request: RequestId,
-        /// The attempt number.
-        attempt: Attempt,
-        /// The evidence.
-        evidence_at: EntryRef,
-    },
+    EndsEarly { node: NodeName, request: RequestId, attempt: Attempt, evidence_at: EntryRef },
     /// A fault concerning a KEK.
     #[error("{0}")]
     Kek(#[from] KekProblem),
@@ -445,12 +302,6 @@ pub enum Problem {
     /// A fault in an operation that a home node performs alone under a limit.
     #[error("{0}")]
     Home(#[from] HomeProblem),
-    /// No log has the key's certificate.
     #[error("request {request} is signed with key {key}, but no log contains that key's quorum certificate")]
-    NoKey {
-        /// The request.
-        request: RequestId,
-        /// The key.
-        key: KeyName,
-    },
+    NoKey { request: RequestId, key: KeyName },
 }

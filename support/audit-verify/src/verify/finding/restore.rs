@@ -7,7 +7,6 @@ use tally_domain::boot::BadSignedMessage;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RestoreProblem {
-    /// The acceptance fails verification.
     #[error("the signed acceptance of this node's restore fails verification: {0}")]
     InvalidMessage(BadSignedMessage),
     /// It is about another node.

@@ -12,22 +12,10 @@ pub enum RetirementProblem {
     NoMajority(BadSignedMessage),
     /// The node used a key after logging its retirement.
     #[error("key {key} was used for request {request} after the key was retired on this node")]
-    UsedAfterRetirement {
-        /// The request.
-        request: RequestId,
-        /// The key.
-        key: KeyName,
-    },
+    UsedAfterRetirement { request: RequestId, key: KeyName },
     /// The node voted for a destruction that it had to refuse.
     #[error("the node voted to destroy key {key} while the key was frozen or not retired on this node")]
-    NotDestroyable {
-        /// The key.
-        key: KeyName,
-    },
-    /// The node erased a key without a quorum certificate for its destruction.
+    NotDestroyable { key: KeyName },
     #[error("the node erased key {key} without a quorum certificate for its destruction")]
-    ErasedUncertified {
-        /// The key.
-        key: KeyName,
-    },
+    ErasedUncertified { key: KeyName },
 }

@@ -8,28 +8,13 @@ use tally_domain::{KeyName, RequestId};
 pub enum TokenProblem {
     /// The node acted on a request that it had not permitted.
     #[error("the node acted on request {request} in token domain {domain} without first permitting that intent")]
-    NotPermitted {
-        /// The request.
-        request: RequestId,
-        /// The token domain.
-        domain: KeyName,
-    },
+    NotPermitted { request: RequestId, domain: KeyName },
     /// The operation differs from the intent that the client signed.
     #[error(
         "the node's operation for request {request} in token domain {domain} differs from what the intent specifies"
     )]
-    IntentMismatch {
-        /// The request.
-        request: RequestId,
-        /// The token domain.
-        domain: KeyName,
-    },
+    IntentMismatch { request: RequestId, domain: KeyName },
     /// An update, a forward or an export was carried out twice.
     #[error("the node carried out request {request} in token domain {domain} more than once")]
-    Repeated {
-        /// The request.
-        request: RequestId,
-        /// The token domain.
-        domain: KeyName,
-    },
+    Repeated { request: RequestId, domain: KeyName },
 }

@@ -66,7 +66,6 @@ impl Evidence {
     }
 }
 
-/// The open questions.
 #[derive(Default)]
 pub(in crate::verify) struct Questions {
     recent: RefCell<VecDeque<(Question, Evidence)>>,

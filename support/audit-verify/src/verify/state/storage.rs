@@ -9,7 +9,6 @@ pub type Row = (Vec<u8>, Vec<u8>);
 /// The state cannot be used. No result of the audit is valid after this error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StateError {
-    /// The storage has failed.
     #[error("{0}")]
     Storage(String),
     /// A stored value is not what the verifier wrote.

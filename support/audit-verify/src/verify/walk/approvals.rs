@@ -20,7 +20,6 @@ use tally_domain::{Action, Approval, Digest, EditionRule, Intent, UnixMillis};
 /// which can be at the end of the longest call.
 pub(super) const DECISION_LOG_DELAY_MAX_MS: u64 = 2 * 60 * 1_000;
 
-/// An approval in the log.
 pub(super) struct LoggedApproval {
     pub(super) approval: Approval,
     /// The digest with which votes refer to it.
@@ -30,7 +29,6 @@ pub(super) struct LoggedApproval {
 }
 codec!(struct LoggedApproval { approval, digest, at });
 
-/// A permit in the log.
 pub(super) struct LoggedPermit {
     pub(super) intent: Digest,
     pub(super) rule: String,

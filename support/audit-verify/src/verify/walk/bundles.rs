@@ -28,7 +28,6 @@ const PROPOSALS: Table<(MachineId, Digest), (UnixMillis, bool)> = Table::new(Tag
 /// The nodes that have vetoed a bundle, according to each log.
 const VETOES: Table<(MachineId, Digest, NodeName), ()> = Table::new(Tag::Vetoes);
 
-/// The bundles of a log.
 #[derive(Default)]
 pub(in crate::verify) struct BundleHistory {
     pub(super) active: Option<Digest>,
