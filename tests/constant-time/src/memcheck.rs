@@ -16,7 +16,6 @@ pub fn mark_secret(bytes: &mut [u8]) {
     request([MAKE_MEM_UNDEFINED, bytes.as_mut_ptr().expose_provenance(), bytes.len(), 0, 0, 0]);
 }
 
-/// Marks bytes as public.
 pub fn mark_public(bytes: &mut [u8]) {
     request([MAKE_MEM_DEFINED, bytes.as_mut_ptr().expose_provenance(), bytes.len(), 0, 0, 0]);
 }

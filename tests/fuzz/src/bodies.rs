@@ -186,12 +186,10 @@ pub fn record() -> KeyRecord {
     }
 }
 
-/// The record of an HSM key.
 pub fn hsm_record() -> HsmKeyRecord {
     kek_record()
 }
 
-/// A vote with limit reservations.
 pub fn vote_with_reservations() -> VoteBody {
     VoteBody { reservations: Some(reservations()), ..vote(&[1, 2]) }
 }

@@ -26,7 +26,6 @@ pub enum Budget {
     Time(Duration),
 }
 
-/// The statistics of a run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RunStats {
     /// The number of inputs tried.
@@ -40,7 +39,6 @@ pub struct RunStats {
 /// An input that violates a property.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
-    /// The input.
     pub input: Vec<u8>,
     /// The case number within the seed's run. `None` for an unmodified example.
     pub case: Option<u64>,

@@ -12,7 +12,6 @@ use std::collections::BTreeMap;
 use tally_domain::{EcdsaEngine, Scheme};
 use tally_mpc::{BatchOffline, Fault, Outgoing, Presignatures, Presigned, Progress, Protocol, Seed, Signature, batch};
 
-/// One kind of run.
 struct Kind {
     name: &'static str,
     has_pairing: bool,

@@ -29,7 +29,6 @@ pub fn decode_checked(kind: PayloadKind, content: &[u8]) -> Result<Decoded, tall
     Ok(decoded)
 }
 
-/// The digest that is signed.
 pub fn digest(decoded: &Decoded) -> [u8; 32] {
     match &decoded.jobs.first().to_sign {
         ToSign::Digest(digest) => digest.0,

@@ -32,7 +32,6 @@ use tally_sim::{Genesis, World};
 /// A session, and who leads it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SessionKind {
-    /// A message is signed.
     Sign,
     /// A message is signed under a velocity limit. The fuzzed member leads, and forwards the witness's vote.
     LimitedFollowing,
@@ -56,7 +55,6 @@ pub struct Fixture {
     /// The policy bundle of all nodes.
     pub bundle: Arc<Bundle>,
     world: Arc<World>,
-    /// The key.
     pub record: KeyRecord,
     shares: BTreeMap<NodeName, Arc<KeyShare>>,
     boots: BTreeMap<NodeName, Arc<BootIdentity>>,
@@ -94,7 +92,6 @@ impl Fixture {
         node_name(i)
     }
 
-    /// Returns the client's request.
     pub fn sign_request(&self) -> SignRequest {
         admit::decode_sign_request(self.verified_intent(), Some((&self.record, KeyState::Active))).unwrap()
     }
@@ -254,7 +251,6 @@ enum Effect {
 
 /// One member's session, with its own seeded randomness. Writes are durable immediately, and no HSM encrypts the share.
 pub enum Session {
-    /// A signing session.
     Sign(SessionKind, Box<SignSession>, StdRng),
     /// A key generation session.
     Keygen(Box<KeygenSession>, StdRng),
@@ -323,7 +319,6 @@ impl Session {
         }
     }
 
-    /// Returns the stage that the session is waiting in.
     pub fn stage(&self) -> &'static str {
         match self {
             Self::Sign(_, session, _) => session.waiting_for().0,

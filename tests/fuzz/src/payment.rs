@@ -37,7 +37,6 @@ pub const DICTIONARY: &[&str] = &[
     "\u{0}",
 ];
 
-/// Reads a file.
 pub fn file(content: &[u8]) -> Verdict {
     let read = payment(content);
     let Ok(facts) = read else { return Verdict::refused(&read) };

@@ -53,7 +53,6 @@ fn signed(chain: &str, address: &str, sign: impl Fn(&[u8], u8) -> Vec<u8>) -> Pr
     ProofFile::new(challenge, vec![proof.unwrap()]).unwrap()
 }
 
-/// Reads a file.
 pub fn file(bytes: &[u8]) -> Verdict {
     let read = ProofFile::read(bytes);
     if let Ok(file) = &read {

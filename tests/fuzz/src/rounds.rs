@@ -26,7 +26,6 @@ pub const NATIVE_KEYGEN: usize = 3 * SCHEMES.len();
 /// The maximum number of messages fed to one state machine. It is one more than the rounds of any protocol.
 const MESSAGES_MAX: usize = 5;
 
-/// The honest party.
 pub fn honest_party() -> PartyIndex {
     PartyIndex::new(1).unwrap()
 }
@@ -71,7 +70,6 @@ pub fn session(protocol: Protocol, scheme: Scheme, engine: EcdsaEngine) -> Sessi
 
 /// A key that the two parties generated.
 pub struct Key {
-    /// The signature scheme.
     pub scheme: Scheme,
     /// The chain code, for deriving child keys.
     pub chain_code: Digest,
@@ -86,7 +84,6 @@ impl Key {
         self.party_share(honest_party())
     }
 
-    /// A party's share.
     pub fn party_share(&self, party: PartyIndex) -> KeyShare {
         KeyShare::from_bytes(&self.shares[&party]).unwrap()
     }
@@ -110,7 +107,6 @@ enum Party {
 
 /// The output of a state machine.
 pub enum PartyOutput {
-    /// A key.
     Key(Box<KeygenOutput>),
     /// A presignature, for one signature.
     Presignature(Box<Presignature>),
@@ -163,7 +159,6 @@ pub fn signers() -> SignerSet {
 pub struct Run {
     /// The messages that the second party sent.
     pub sent: Vec<Vec<u8>>,
-    /// The output of each party.
     pub outputs: BTreeMap<PartyIndex, PartyOutput>,
 }
 

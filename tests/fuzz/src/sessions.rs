@@ -24,11 +24,8 @@ const SENT_MAX_BYTES: usize = 64 * 1024;
 
 static FIXTURE: LazyLock<Fixture> = LazyLock::new(Fixture::new);
 
-/// The output of a session.
 pub enum SessionOutput {
-    /// A signature.
     Signed(Box<SignResult>),
-    /// A key.
     KeyCreated(Box<CreatedKey>),
 }
 

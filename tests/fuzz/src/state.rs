@@ -62,7 +62,6 @@ fn reservation(n: u8, from: u128, to: u128) -> Write {
     }
 }
 
-/// The one token domain.
 pub fn domain() -> TokenDomain {
     TokenDomain { tenant: world::tenant(), name: DomainName::parse("cards").unwrap() }
 }

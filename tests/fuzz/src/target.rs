@@ -23,9 +23,7 @@ pub struct Target {
 /// The outcome for an input, with a label. An input with a new label is worth mutating further.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Verdict {
-    /// The input was accepted.
     Accepted(String),
-    /// The input was rejected.
     Refused(String),
 }
 
@@ -51,7 +49,6 @@ impl Verdict {
         Self::Refused(strip_values(message, '`'))
     }
 
-    /// Returns whether the input was accepted.
     pub fn is_accepted(&self) -> bool {
         matches!(self, Self::Accepted(_))
     }
@@ -253,7 +250,6 @@ pub const TARGETS: [Target; 67] = [
     Target { name: "config", run: config::file, examples: config::files, dictionary: config::DICTIONARY },
 ];
 
-/// The target of that name.
 pub fn find_target(name: &str) -> Option<Target> {
     TARGETS.into_iter().find(|target| target.name == name)
 }

@@ -36,7 +36,6 @@ pub const DICTIONARY: &[&str] = &[
     "\"Permit:A\"",
 ];
 
-/// Reads a document.
 pub fn document(content: &[u8]) -> Verdict {
     let read = decode_checked(PayloadKind::TypedData, content);
     let Ok(decoded) = read else { return Verdict::refused(&read) };

@@ -74,7 +74,6 @@ pub fn roster() -> Roster {
     }
 }
 
-/// An intent from the client.
 pub fn intent(action: Action, kind: ContentKind, content: Vec<u8>) -> Intent {
     Intent {
         request_id: RequestId([7; 16]),

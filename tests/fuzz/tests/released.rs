@@ -2,7 +2,7 @@
 //!
 //! `tests/compat/<version>/examples` has a line for each example: target and bytes. `TALLY_RECORD=1` writes the newest
 //! one.
-#![allow(clippy::unwrap_used, clippy::panic, missing_docs, reason = "tests fail loudly")]
+#![allow(clippy::unwrap_used, clippy::panic, reason = "tests fail loudly")]
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
