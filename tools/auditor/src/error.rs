@@ -6,21 +6,14 @@ use tally_audit_verify::verify::StateError;
 /// The audit could not be completed.
 #[derive(Debug, thiserror::Error)]
 pub enum AuditError {
-    /// A log cannot be read.
     #[error("cannot read {}: {source}", path.display())]
-    Read {
-        /// The file.
-        path: PathBuf,
-        /// The cause.
-        source: std::io::Error,
-    },
+    Read { path: PathBuf, source: std::io::Error },
     /// A log was modified between two passes.
     #[error("{} changed during the audit; run the audit again", .0.display())]
     Changed(PathBuf),
     /// The state file does not fit this audit. It was not modified.
     #[error("cannot use {} as the state file: {why}", path.display())]
     Refused {
-        /// The file.
         path: PathBuf,
         /// The reason, and what to do.
         why: String,
@@ -30,7 +23,6 @@ pub enum AuditError {
         "the audit's state cannot be read or written: {0}; check the free disk space, or pass a new file to --state"
     )]
     State(#[from] StateError),
-    /// A thread has panicked.
     #[error("a thread of the audit has failed")]
     Thread,
 }

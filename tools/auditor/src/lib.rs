@@ -39,7 +39,6 @@ pub enum Phase {
     Hashing,
     /// Finding the bundles in the new entries.
     FindingBundles,
-    /// Verifying the new bundles.
     VerifyingBundles,
     /// Verifying the new entries.
     Verifying,

@@ -25,7 +25,6 @@ pub(crate) const LENGTH_BYTES: usize = 4;
 pub struct LogFile {
     /// The node that the log is claimed to belong to.
     pub node: NodeName,
-    /// The file of entries.
     pub file: File,
     /// Its path, for messages.
     pub path: PathBuf,

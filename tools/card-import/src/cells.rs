@@ -44,13 +44,10 @@ pub enum PanCell {
 pub enum CellKind {
     /// Up to four digits, like a card verification code whose leading zeros a spreadsheet may have removed.
     VerificationCode,
-    /// An expiry date.
     Expiry,
-    /// A card brand.
     Brand,
     /// An empty cell, or a placeholder such as `null`.
     Empty,
-    /// Anything else.
     Other,
 }
 
@@ -108,7 +105,6 @@ pub fn text(cell: &str) -> Option<&str> {
     (!text.contains('"')).then_some(text)
 }
 
-/// Whether nothing is in a cell.
 pub fn is_empty(cell: &str) -> bool {
     text(cell).is_some_and(str::is_empty)
 }
@@ -267,7 +263,6 @@ pub fn may_hold_pan(cell: &str) -> bool {
     looks_like_pan(cell) || (digits >= usize::from(DIGITS_MIN) && !is_text_or_time)
 }
 
-/// Classifies the content of a cell.
 pub fn classify(text: &str) -> CellKind {
     const MONTHS: [&str; 12] = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
     const BRANDS: [&str; 20] = [

@@ -14,7 +14,6 @@ use super::vendors::Vendor;
 use tally_cli_support::output::UsageError;
 use zeroize::Zeroizing;
 
-/// A column.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Column {
     /// Its heading; empty without one.
@@ -166,7 +165,6 @@ impl Layout {
         self.columns.iter().any(|column| !column.name.is_empty())
     }
 
-    /// Returns the index of the column with this role.
     pub fn index_of(&self, role: Role) -> Option<usize> {
         self.columns.iter().position(|column| column.role == role)
     }

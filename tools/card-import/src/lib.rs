@@ -134,7 +134,6 @@ impl Surveyed {
 }
 
 impl Import {
-    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
         let file_name = self.file.display().to_string();
         let file = File::open(&self.file).map_err(|e| UsageError(format!("cannot read {file_name}: {e}")))?;

@@ -29,13 +29,11 @@ pub enum LineError {
     /// could be a mistyped card number.
     #[error("there is no card number in the line")]
     NoCard,
-    /// A quote is unmatched.
     #[error("a quote is unmatched; neither column needs quotes")]
     Quote,
     /// An imported column has a character in another encoding.
     #[error("the line is not valid UTF-8: save the file as UTF-8")]
     Encoding,
-    /// The subject is not valid.
     #[error("the {} column is not a valid subject: use up to 64 letters, digits, `.`, `_` and `-`", ordinal(*place))]
     Subject {
         /// The column index, from 0.
@@ -64,13 +62,11 @@ pub enum LineError {
          text and export it again"
     )]
     SubjectTruncated,
-    /// The subject is a placeholder such as `NULL`.
     #[error("the subject is a placeholder such as NULL: leave it empty if there is no customer")]
     PlaceholderSubject,
     /// The row describes a card, but lacks its number.
     #[error("the card number is empty")]
     EmptyNumber,
-    /// The card number is masked.
     #[error("the card number is masked: export the full card numbers")]
     Masked,
     /// There is data in a column that the table does not define.

@@ -41,7 +41,6 @@ pub enum Encoding {
     Utf32(bool),
 }
 
-/// One line of the file.
 pub struct Line {
     /// The line number, from 1.
     pub number: u64,
@@ -65,7 +64,6 @@ pub struct Lines<R> {
 }
 
 impl Encoding {
-    /// Returns the display name.
     pub fn name(self) -> &'static str {
         match self {
             Self::Utf8 => "UTF-8",

@@ -9,18 +9,13 @@ use zeroize::Zeroizing;
 /// The members in order, including duplicates.
 pub struct Object(pub Vec<(String, Value)>);
 
-/// The value of a member.
 pub enum Value {
-    /// Text.
     Text(Zeroizing<String>),
-    /// `null`.
     Null,
     /// A whole number that is not negative. It is never read as a card number: many programs keep numbers as doubles,
     /// which lose digits (RFC 8259, section 6).
     Integer(u64),
-    /// A list.
     List(Vec<Value>),
-    /// An object.
     Object(Object),
     /// Any other number, true or false.
     Other,

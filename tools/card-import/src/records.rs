@@ -57,7 +57,6 @@ impl<R: Read> Records<R> {
         self.json.as_ref().map_or(self.lines.count(), JsonRows::count)
     }
 
-    /// The character encoding.
     pub fn encoding(&self) -> Encoding {
         self.lines.encoding()
     }

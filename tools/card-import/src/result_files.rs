@@ -69,7 +69,6 @@ impl ResultFile {
         Ok(Self { path: path.into(), file, import, entries, incomplete_line })
     }
 
-    /// The number of entries.
     pub fn count(&self) -> u64 {
         self.entries.lines().count() as u64
     }

@@ -16,9 +16,7 @@ use tally_tokenization::pan::BadPan;
 use tally_tokenization::plaintext::contains_pan;
 use zeroize::Zeroizing;
 
-/// The result of parsing a line.
 pub enum ParsedLine {
-    /// The line is empty.
     Empty,
     /// The line has headings, a title or totals instead of a card.
     Skipped,
@@ -32,7 +30,6 @@ pub enum ParsedLine {
 
 /// A card as it appears in the file.
 pub struct Card {
-    /// Its number.
     pub number: PanCell,
     /// The cardholder's identifier.
     pub subject: Option<Subject>,
@@ -42,7 +39,6 @@ pub struct Card {
 
 /// Parses lines with the settings that the first pass over the file has determined.
 pub struct RowParser {
-    /// The user's column options.
     pub options: ColumnOptions,
     /// The table's columns. `None` if no table has been found, as in an NDJSON file.
     pub layout: Option<Layout>,

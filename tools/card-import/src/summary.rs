@@ -11,7 +11,6 @@ use tally_cli_support::output::{CommandOutput, field};
 use tally_client::Exit;
 use tally_domain::RequestId;
 
-/// The result of one run.
 pub struct Summary {
     pub request_id: RequestId,
     pub rule: String,

@@ -36,7 +36,6 @@ pub struct Survey {
     pub parser: RowParser,
     /// Whether the file has Stripe's JSON layout. The position of a card then takes the place of a line number.
     pub is_stripe_json: bool,
-    /// The character encoding.
     pub encoding: Encoding,
     /// How many lines it has.
     pub lines: u64,
@@ -169,7 +168,6 @@ impl Survey {
 }
 
 impl LineStats {
-    /// Returns the number of valid cards.
     pub fn valid_cards(&self) -> u64 {
         self.cards - self.invalid_pans
     }

@@ -42,7 +42,6 @@ impl Kind {
 pub struct RpcError {
     /// The endpoint's name in the configuration.
     pub endpoint: String,
-    /// The method that was called.
     pub method: String,
     /// What the failure means.
     pub kind: Kind,

@@ -43,7 +43,6 @@ const LONG: Timeouts = Timeouts { first_byte: Duration::from_secs(900), total: D
 
 /// The source of time for waits between requests. Tests replace it.
 pub trait Clock: Send + Sync {
-    /// The present time.
     fn now(&self) -> Instant;
     /// Blocks the thread.
     fn sleep(&self, duration: Duration);

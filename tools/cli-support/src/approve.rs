@@ -59,7 +59,6 @@ struct DecisionArgs {
 }
 
 impl Approve {
-    /// Runs the command.
     pub async fn run(self, client: &Client) -> anyhow::Result<CommandOutput> {
         let key = self.asked.signing_key()?;
         let view = agreed_view(client, self.asked.id).await?;
@@ -77,7 +76,6 @@ impl Approve {
 }
 
 impl Reject {
-    /// Runs the command.
     pub async fn run(self, client: &Client) -> anyhow::Result<CommandOutput> {
         let key = self.asked.signing_key()?;
         let rejection = Rejection::prepare(client, self.asked.id, &key).await?;

@@ -49,7 +49,6 @@ pub enum Audit {
 }
 
 impl Audit {
-    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg, printer: Printer) -> anyhow::Result<CommandOutput> {
         match self {
             Self::Export { out } => {

@@ -32,7 +32,6 @@ const DAY_MS: u64 = 24 * 3_600_000;
 pub enum CertSubject {
     /// A node, and the host names and IP addresses at which it is reached.
     Node(NodeName, Vec<String>),
-    /// A client.
     Client(ClientId),
 }
 

@@ -11,11 +11,9 @@ use tally_ceremony::file::{FILE_MAX_BYTES, FILES_MAX, FOLDER_MAX_BYTES, Files};
 use tally_ceremony::text::SOURCE_MAX_BYTES;
 use tally_ceremony::{Invalid, Run, Script};
 
-/// A run and its folder.
 pub struct Folder {
     /// The folder, as the user named it.
     pub dir: PathBuf,
-    /// The state of the run.
     pub run: Run,
     /// The names that begin with a dot, such as `.git` or an interrupted write. They are not part of the transcript.
     pub ignored: Vec<String>,
@@ -109,7 +107,6 @@ pub fn read_source<T>(path: &Path, parse: fn(&[u8]) -> Result<T, Invalid>) -> an
     Ok(parse(&bytes).map_err(|error| UsageError(format!("{}: {error}", path.display())))?)
 }
 
-/// Reads a script.
 pub fn read_script(path: &Path) -> anyhow::Result<Script> {
     read_source(path, Script::parse)
 }

@@ -79,7 +79,6 @@ pub fn verify(intent: &Intent, signed: &Signed) -> anyhow::Result<Verification> 
     Ok(Verification { sender: secp256k1_key.filter(|_| is_for_evm).map(|key| evm_address(&key)).transpose()? })
 }
 
-/// Returns all signatures in a response.
 pub fn all_signatures(signed: &Signed) -> Vec<ProducedSignature<'_>> {
     let Signed { public_key, signed_bytes, signature, signatures, .. } = signed;
     let listed = signatures.iter().skip(1).map(|ListedSignature { public_key, signed_bytes, signature, .. }| {
@@ -175,7 +174,6 @@ fn is_for_evm(kind: PayloadKind) -> bool {
     matches!(kind, PayloadKind::EvmTransaction | PayloadKind::TypedData | PayloadKind::PersonalMessage)
 }
 
-/// Verifies a signature made by an HSM key.
 fn verify_hsm_signature(key: &HsmPublicKey, to_sign: &ToSign, entry: &ListedSignature) -> anyhow::Result<()> {
     ensure!(entry.public_key == key.to_spki(), "the node's answer names two different HSM keys");
     match (key.scheme().algorithm(), to_sign, key.parts()) {

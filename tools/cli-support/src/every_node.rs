@@ -4,7 +4,6 @@ use futures_util::future::join_all;
 use std::collections::BTreeSet;
 use tally_client::{Client, ClientError};
 
-/// What one endpoint has answered.
 pub struct Answer<T> {
     /// The endpoint, as the profile writes it.
     pub endpoint: String,

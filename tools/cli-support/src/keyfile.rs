@@ -40,7 +40,6 @@ pub enum Scheme {
 }
 
 impl Keyfile {
-    /// Runs the command.
     pub fn run(self) -> anyhow::Result<CommandOutput> {
         match self {
             Self::New { file, scheme } => {

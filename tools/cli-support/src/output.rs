@@ -16,7 +16,6 @@ use tally_tokenization::scrub::scrub;
 /// How often the progress line is renewed.
 const PROGRESS_TICK: Duration = Duration::from_millis(250);
 
-/// The final output of a command.
 #[derive(Debug)]
 pub struct CommandOutput {
     text: String,
@@ -34,15 +33,12 @@ pub struct CommandOutput {
 #[error("{0}")]
 pub struct UsageError(pub String);
 
-/// A failed request.
 #[derive(Debug, thiserror::Error)]
 #[error("{error}")]
 pub struct RequestFailure {
-    /// The request ID.
     pub request_id: RequestId,
     /// Whether a retry with this ID resends the same intent.
     pub can_retry: bool,
-    /// The cause of the failure.
     #[source]
     pub error: ClientError,
 }
@@ -95,7 +91,6 @@ impl CommandOutput {
         Self { json: merge(self.json, members), ..self }
     }
 
-    /// A successful result.
     pub fn success(text: impl Into<String>, json: Value) -> Self {
         Self::with_exit(Exit::Done, text, json)
     }
@@ -105,7 +100,6 @@ impl CommandOutput {
         Self { text: text.into(), json, exit, is_error: false, steps: String::new() }
     }
 
-    /// The exit code.
     pub fn exit(&self) -> Exit {
         self.exit
     }
@@ -125,7 +119,6 @@ impl CommandOutput {
         Self::with_exit(exit, "", Value::Null)
     }
 
-    /// Formats an error.
     pub fn failure(error: &anyhow::Error) -> Self {
         let request_failure = error.downcast_ref::<RequestFailure>();
         let client = request_failure.map(|f| &f.error).or_else(|| error.downcast_ref::<ClientError>());
@@ -299,7 +292,6 @@ impl Printer {
         Self { json }
     }
 
-    /// Whether JSON was asked for.
     pub fn is_json(self) -> bool {
         self.json
     }

@@ -21,11 +21,9 @@ use zeroize::Zeroizing;
 static ALGORITHMS: [&SignatureAlgorithm; 4] =
     [&rcgen::PKCS_ECDSA_P256_SHA256, &rcgen::PKCS_ECDSA_P384_SHA384, &rcgen::PKCS_ED25519, &rcgen::PKCS_RSA_SHA256];
 
-/// The certificates of a file.
 pub struct CertChain {
     /// The certificates, in the order of the file.
     pub certificates: Vec<CertificateDer<'static>>,
-    /// The details of the first certificate.
     pub first_details: CertDetails,
 }
 

@@ -25,12 +25,10 @@ pub struct ProfileArg {
 }
 
 impl ProfileArg {
-    /// Creates a client from the selected profile.
     pub fn client(&self) -> anyhow::Result<Client> {
         client(self.path()?)
     }
 
-    /// The profile's file.
     pub fn path(&self) -> Result<&Path, UsageError> {
         match &self.profile {
             Some(path) => Ok(path),
@@ -54,7 +52,6 @@ pub fn has_package() -> bool {
     Path::new("/usr/sbin/tallyd-admin").exists()
 }
 
-/// Creates a client from the profile at `path`.
 pub fn client(path: &Path) -> anyhow::Result<Client> {
     let profile = Profile::load(path).map_err(ClientError::from)?;
     Ok(Client::new(profile)?)

@@ -51,7 +51,6 @@ fn time_or_age(text: &str) -> Result<UnixMillis, &'static str> {
     UnixMillis::parse_utc(text).or_else(ago).ok_or("expected a time such as 2026-12-01T08:00:00Z, or an age such as 2d")
 }
 
-/// Reads a witness policy.
 pub fn read_policy(path: &Path) -> anyhow::Result<WitnessPolicy> {
     let policy = WitnessPolicy::parse(&input::file(path, POLICY_MAX_BYTES as u64)?);
     Ok(policy.map_err(|error| UsageError(format!("{}: {error}", path.display())))?)
@@ -59,9 +58,7 @@ pub fn read_policy(path: &Path) -> anyhow::Result<WitnessPolicy> {
 
 /// An exported log that has passed verification.
 pub struct VerifiedLog {
-    /// Its directory.
     pub dir: PathBuf,
-    /// Its node.
     pub node: NodeName,
     /// The identity key of its machine, from the roster.
     pub identity: VerifyingKey,

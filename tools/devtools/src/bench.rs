@@ -90,7 +90,6 @@ pub struct Sign {
 }
 
 impl Bench {
-    /// Runs the command.
     pub async fn run(self, client: &Client) -> anyhow::Result<CommandOutput> {
         match self {
             Self::Sign(sign) => sign.run(client).await,

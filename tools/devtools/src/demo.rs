@@ -66,7 +66,6 @@ enum Store {
 }
 
 impl Demo {
-    /// Runs the demo.
     pub async fn run(self, out: Printer) -> anyhow::Result<CommandOutput> {
         let mut stop = StopSignal::listen()?;
         // Dropping the tour stops its nodes.

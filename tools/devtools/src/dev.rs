@@ -60,7 +60,6 @@ pub enum Dev {
 }
 
 impl Dev {
-    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg, out: Printer) -> anyhow::Result<CommandOutput> {
         match self {
             Self::Init(init) => init.run(),

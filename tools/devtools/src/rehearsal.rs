@@ -44,7 +44,6 @@ pub struct Rehearse {
 }
 
 impl Rehearse {
-    /// Runs the command.
     pub async fn run(self, out: Printer) -> anyhow::Result<CommandOutput> {
         let script = read_script(&self.script)?;
         if !self.yes && !self.manual && (out.is_json() || !std::io::stdin().is_terminal()) {

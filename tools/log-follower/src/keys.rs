@@ -49,9 +49,7 @@ pub(super) struct Epoch {
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(into = "StoredRecord", try_from = "StoredRecord")]
 pub enum Record {
-    /// A threshold key.
     Threshold(KeyRecord),
-    /// An HSM key.
     Hsm(HsmKeyRecord),
 }
 

@@ -56,7 +56,6 @@ pub struct Logs {
 /// The last checkpoint that the entries of one machine's log have matched.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct Position {
-    /// The node's name.
     pub node: String,
     /// The number of entries.
     pub size: u64,
@@ -71,9 +70,7 @@ pub struct Position {
 pub struct Denial {
     /// The client that signed it.
     pub client: ClientId,
-    /// The request ID.
     pub request: String,
-    /// The key.
     pub key: KeyName,
     /// The time in the first log that showed the denial.
     pub at: UnixMillis,

@@ -7,9 +7,7 @@ use tally_domain::{DerivationPath, Digest, Intent, KeyName, Tenant, UnixMillis};
 /// A key that the configuration names, with its record from the logs.
 #[derive(Debug, Clone)]
 pub struct WatchedKey {
-    /// The key's name.
     pub name: KeyName,
-    /// The tenant that owns it.
     pub tenant: Tenant,
     /// The root public key, from which addresses are derived. `None` for a key that no chain can use.
     pub wallet: Option<Wallet>,

@@ -80,7 +80,6 @@ pub fn requests_after(db: &Connection, after: RequestRow, limit: usize) -> anyho
     Ok(requests)
 }
 
-/// The request in a row.
 pub fn request(db: &Connection, row: RequestRow) -> anyhow::Result<SignedRequest> {
     let mut select = db.prepare_cached("SELECT intent_digest, signed_ms FROM requests WHERE row = ?")?;
     let (digest, signed_ms): ([u8; 32], i64) = select.query_row([row.0], |row| row.try_into())?;

@@ -21,7 +21,6 @@ type Labels = Vec<(&'static str, String)>;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Metric(pub &'static str, pub &'static str);
 
-/// The values of gauges.
 #[derive(Clone, Default)]
 pub struct Gauges(BTreeMap<Metric, BTreeMap<Labels, f64>>);
 

@@ -30,7 +30,6 @@ const VERDICT_LIFETIME: Duration = Duration::from_secs(2);
 pub const TEXT: &str = "text/plain; charset=utf-8";
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// An HTTP response with its whole body.
 pub type Response = http::Response<http_body_util::Full<hyper::body::Bytes>>;
 
 /// A call of a monitoring system.

@@ -23,7 +23,6 @@ const LOOKUPS_MAX: usize = 8;
 /// Why a program is not ready. The more specific cause sorts first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Unready {
-    /// The profile's certificate has expired.
     CertificateExpired,
     /// A freeze covers a key or a token domain.
     KeyFrozen,

@@ -21,7 +21,6 @@ const PROGRAM_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long one round delivers alerts, so that a backlog does not stop the report.
 const ROUND_MAX: Duration = Duration::from_secs(5);
 
-/// The kinds of alert.
 #[derive(Clone, Copy, serde::Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Kind {

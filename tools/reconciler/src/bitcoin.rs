@@ -43,7 +43,6 @@ const LAG_MAX_BLOCKS: i64 = 1;
 /// How long one kind of work may delay the next look at the heads and the logs.
 const STEP_TIME: Duration = Duration::from_secs(2);
 
-/// One Bitcoin network.
 pub(crate) struct BitcoinChain {
     network: ExactNetwork,
     nodes: Vec<Node>,

@@ -77,7 +77,6 @@ pub(crate) enum Scanned {
     },
 }
 
-/// The balance of one asset on one address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct AddressBalance {
     pub(crate) key: KeyName,

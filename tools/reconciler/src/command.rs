@@ -80,7 +80,6 @@ struct Accept {
 }
 
 impl Reconcile {
-    /// Runs the command.
     pub async fn run(self, out: Printer) -> anyhow::Result<CommandOutput> {
         match self.command {
             Some(Command::Accept(accept)) => return accept.run(),

@@ -55,14 +55,12 @@ pub(crate) struct FreezeRecord {
     pub(crate) error: Option<String>,
 }
 
-/// Queues a freeze.
 pub(crate) fn queue(db: &Connection, finding: &str, key: &KeyName) -> anyhow::Result<()> {
     let insert = "INSERT OR IGNORE INTO freezes (finding, key, state) VALUES (?, ?, ?)";
     db.execute(insert, [finding, key.as_str(), State::Pending.as_str()])?;
     Ok(())
 }
 
-/// The freezes of a finding.
 pub(crate) fn records(db: &Connection, finding: &str) -> anyhow::Result<Vec<FreezeRecord>> {
     state::select(db, "SELECT key, state, error FROM freezes WHERE finding = ?", [finding], |row| {
         Ok(FreezeRecord { key: row.get(0)?, state: row.get(1)?, error: row.get(2)? })

@@ -20,7 +20,6 @@ const ROUND_MAX: i64 = 500;
 /// The calls in flight to one node. It commits concurrent calls together, and must also keep signing.
 const IN_FLIGHT_MAX: usize = 16;
 
-/// A change of a settlement.
 #[derive(Debug, PartialEq, Eq)]
 struct Change {
     number: i64,
@@ -44,7 +43,6 @@ struct Destination {
     error: Option<ClientError>,
 }
 
-/// All destinations.
 pub(crate) struct Outcomes {
     destinations: Vec<Destination>,
     runtime: tokio::runtime::Handle,

@@ -36,7 +36,6 @@ use tokio::sync::oneshot;
 /// How often the progress of a catch-up is printed.
 const PROGRESS_PERIOD: Duration = Duration::from_secs(5);
 
-/// What the user has asked for.
 #[derive(Clone)]
 pub(crate) struct Options {
     pub(crate) config: PathBuf,

@@ -62,7 +62,6 @@ const VERSION_2: &str = "
         chain TEXT, address TEXT, asset TEXT, sign TEXT, key TEXT NOT NULL, block INTEGER NOT NULL,
         amount TEXT NOT NULL, PRIMARY KEY (chain, address, asset, sign));";
 
-/// A finding with what has happened to it.
 #[derive(Debug, Clone)]
 pub(crate) struct StoredFinding {
     pub(crate) id: String,
@@ -174,7 +173,6 @@ pub(crate) fn read_finding(row: &Row<'_>) -> anyhow::Result<StoredFinding> {
     Ok(StoredFinding { id: row.get("id")?, finding, found_at, action: row.get("action")?, accepted })
 }
 
-/// Reads a column of milliseconds.
 pub(crate) fn read_time(row: &Row<'_>, column: &str) -> rusqlite::Result<UnixMillis> {
     Ok(UnixMillis(row.get::<_, i64>(column)?.cast_unsigned()))
 }

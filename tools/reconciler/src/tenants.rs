@@ -38,7 +38,6 @@ impl Tenants {
         Ok(Self { clients, runtime })
     }
 
-    /// The client of a tenant.
     pub(crate) fn client(&self, tenant: &Tenant) -> anyhow::Result<&Client> {
         self.clients.get(tenant).with_context(|| format!("tenant {tenant} has no profile; add one to `profiles`"))
     }

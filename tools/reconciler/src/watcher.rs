@@ -32,7 +32,6 @@ const BALANCES_INTERVALS: u32 = 12;
 /// After reading balances, the pause is at least this many times as long, so that the endpoints mostly serve the scan.
 const BALANCES_PAUSE_FACTOR: u32 = 4;
 
-/// What the threads share.
 pub(crate) struct Shared {
     pub(crate) guard: Mutex<Guard>,
     pub(crate) state: PathBuf,

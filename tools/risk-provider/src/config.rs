@@ -66,7 +66,6 @@ impl Config {
     }
 }
 
-/// Reads the settings of the model.
 pub fn read_settings(path: &Path) -> anyhow::Result<Settings> {
     Ok(Settings::parse(&input::text(path)?).map_err(|error| UsageError(format!("{}: {error}", path.display())))?)
 }

@@ -23,7 +23,6 @@ pub struct DropHolds {
 }
 
 impl DropHolds {
-    /// Runs the command.
     pub fn run(self) -> anyhow::Result<CommandOutput> {
         let Config { state: path, callers, .. } = Config::load(&self.config)?;
         let file = path.display();

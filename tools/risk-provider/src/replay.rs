@@ -28,7 +28,6 @@ pub struct Replay {
 }
 
 impl Replay {
-    /// Runs the command.
     pub async fn run(self) -> anyhow::Result<CommandOutput> {
         tokio::task::spawn_blocking(move || self.replay()).await?
     }

@@ -54,7 +54,6 @@ pub(crate) struct Outbox {
     identity: String,
 }
 
-/// One durable transaction.
 pub(crate) struct Write<'a>(Transaction<'a>);
 
 /// What the driver needs to choose the next payments from a long queue.

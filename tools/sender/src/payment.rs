@@ -56,7 +56,6 @@ pub enum Rejection {
     /// The payment ID has been used with other content.
     #[error("this ID belongs to a payment with another {0}; look that payment up before you use a new ID")]
     IdReused(&'static str),
-    /// No payment has the ID.
     #[error("the outbox has no payment with this ID; `tally send list` shows its payments")]
     NotFound,
 }
@@ -175,7 +174,6 @@ pub(crate) fn parse_amount(amount: &str, decimals: u8) -> Result<u128, String> {
     parse_units(whole, fraction, decimals.into()).ok_or_else(|| "is too large".into())
 }
 
-/// What a transaction moves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Transfer {
     /// `None` is the native coin.

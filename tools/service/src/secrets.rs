@@ -15,13 +15,11 @@ use zeroize::Zeroizing;
 /// The shortest is 128 bits in Base64, because guesses are not rate limited. The longest fits any header.
 const TOKEN_BYTES: std::ops::RangeInclusive<usize> = 22..=1024;
 
-/// Returns the digest of the access token.
 pub fn access_token(path: &Path) -> anyhow::Result<Watched<Digest>> {
     let path = path.to_owned();
     Watched::new(vec![path.clone()], move || Ok(Digest::of(read_token(&path)?.as_bytes())))
 }
 
-/// Reads an access token.
 pub fn read_token(path: &Path) -> anyhow::Result<Zeroizing<String>> {
     let text = read_private(path)?;
     let token = text.trim();

@@ -64,7 +64,6 @@ impl AgreedView {
     }
 }
 
-/// An endpoint and its response.
 pub type NodeResponse = (String, Result<PendingInfo, ClientError>);
 
 /// Fetches the request from every endpoint, and fails unless enough nodes respond and their views agree.

@@ -19,7 +19,6 @@ pub enum ApproverStatus {
 }
 
 impl ApproverStatus {
-    /// The approver.
     pub fn name(&self) -> &ApproverName {
         match self {
             Self::Undecided(approver) => approver,

@@ -284,7 +284,6 @@ pub fn missing_lines(p: &PendingInfo) -> Vec<String> {
     lines
 }
 
-/// Formats the approvers' decisions.
 pub fn decision_lines(decisions: &[ApprovalInfo]) -> Vec<String> {
     decisions.iter().map(|s| field(&s.verdict, format!("by {} at {}", s.person, utc(s.at)))).collect()
 }

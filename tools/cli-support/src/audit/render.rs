@@ -22,7 +22,6 @@ pub fn counts(log: &Summary) -> String {
     )
 }
 
-/// A refusal in one line.
 pub fn refusal_line(r: &RefusalLine) -> String {
     let parts = [r.reason.as_str(), r.rule.as_str(), r.condition.as_str(), r.summary.as_str()];
     let parts: Vec<_> = parts.into_iter().filter(|part| !part.is_empty()).collect();

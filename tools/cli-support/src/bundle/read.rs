@@ -9,9 +9,7 @@ use tally_policy_tools::BundleSource;
 
 /// A bundle with its source files and, if it was read from a signed file, its signatures.
 pub struct LoadedBundle {
-    /// The parsed bundle.
     pub bundle: Bundle,
-    /// The files that it was parsed from.
     pub files: Files,
     /// The envelope, unless the bundle was read from a directory.
     pub signed: Option<SignedBundle>,

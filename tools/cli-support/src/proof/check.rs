@@ -74,7 +74,6 @@ impl CheckProof {
         Self { file, bundle: Some(bundle), ..Self::default() }
     }
 
-    /// Runs the command.
     pub fn run(&self) -> anyhow::Result<CommandOutput> {
         let bundle = self.bundle.as_deref().map(read::load).transpose()?.map(|loaded| loaded.bundle);
         // Mail programs and editors change line endings, and add or remove white space at the ends of lines.

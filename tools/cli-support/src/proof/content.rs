@@ -10,7 +10,6 @@ use tally_domain::{Edition, HsmPublicKey, Intent, PayloadKind};
 
 const MISMATCH: &str = "the signatures in the entry do not cover the intent's content and path";
 
-/// What has been signed.
 pub struct SignedContent {
     /// The decoded content. `None` for Bitcoin, Solana and Tron, which can be decoded only with the key's root.
     pub facts: Option<Facts>,

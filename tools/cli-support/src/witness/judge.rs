@@ -20,7 +20,6 @@ const CLOCK_AHEAD_MAX_MS: u64 = 10 * 60 * 1_000;
 /// The most findings about the files of one log. After a fork, every later checkpoint is one.
 const FILE_FINDINGS_MAX: usize = 10;
 
-/// The result for one log.
 pub(super) struct Verdict<'a> {
     pub(super) log: &'a VerifiedLog,
     pub(super) findings: Vec<String>,

@@ -14,7 +14,6 @@ use tally_domain::{Digest, UnixMillis};
 /// Large enough that system calls cost little beside hashing.
 const BUFFER_BYTES: usize = 256 * 1024;
 
-/// What to look for.
 pub(super) struct Query {
     /// The sizes whose roots are needed.
     pub(super) sizes: BTreeSet<u64>,

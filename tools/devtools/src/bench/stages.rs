@@ -64,7 +64,6 @@ impl Stages {
         self.means().map(line).collect()
     }
 
-    /// Returns the stages as JSON.
     pub fn to_json(&self) -> Value {
         self.means().map(|(stage, count, mean)| json!({ "stage": stage, "count": count, "mean_ms": mean })).collect()
     }

@@ -45,7 +45,6 @@ pub struct Token {
 }
 
 impl Token {
-    /// Runs the command.
     pub async fn run(self, client: &Client) -> anyhow::Result<CommandOutput> {
         if self.batch { self.run_streams(client).await } else { self.run_unary(client).await }
     }

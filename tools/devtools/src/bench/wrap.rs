@@ -24,7 +24,6 @@ pub struct Wrap {
 }
 
 impl Wrap {
-    /// Runs the command.
     pub async fn run(self, client: &Client) -> anyhow::Result<CommandOutput> {
         let kek = client.kek(&self.kek).await?.name;
         let context = EncryptionContext::from_pairs([("app".to_owned(), "demo".to_owned())])?;

@@ -114,7 +114,6 @@ async fn page(node: &Path) -> anyhow::Result<Vec<u8>> {
     Ok(page)
 }
 
-/// Directories of nodes.
 fn nodes(dir: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let all = std::fs::read_dir(dir)?.flatten().map(|entry| entry.path());
     let mut nodes: Vec<_> = all.filter(|path| path.join("node.toml").exists()).collect();

@@ -141,7 +141,6 @@ pub fn usdc_transfer(nonce: u64, usdc_amount: u128) -> anyhow::Result<Vec<u8>> {
     usdc_transfer_to(VENDOR, nonce, usdc_amount)
 }
 
-/// A USDC transfer.
 pub fn usdc_transfer_to(to: &str, nonce: u64, usdc_amount: u128) -> anyhow::Result<Vec<u8>> {
     usdc_contract_call(nonce, erc20_transfer_input(parse_evm_address(to)?, amount(usdc_amount * u128::from(USDC_UNIT))))
 }

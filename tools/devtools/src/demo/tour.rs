@@ -20,7 +20,6 @@ use tally_domain::{DerivationPath, KeyName, KeySpec, Purpose, Scheme, Threshold}
 /// The report lines of a step. An error means that an expectation did not hold.
 pub type StepReport = anyhow::Result<Vec<String>>;
 
-/// One step.
 #[derive(Debug, Clone, Copy)]
 pub enum Step {
     Start,
@@ -174,7 +173,6 @@ impl Tour {
         }
     }
 
-    /// Runs one step.
     pub async fn run_step(&mut self, step: Step) -> StepReport {
         match step {
             Step::Start => self.start().await,
@@ -218,7 +216,6 @@ impl Tour {
         Ok(hints(&client))
     }
 
-    /// The client.
     pub fn client(&self) -> anyhow::Result<&Client> {
         Ok(&self.running.as_ref().context("no node is running")?.1)
     }

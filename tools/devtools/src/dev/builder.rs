@@ -32,7 +32,6 @@ pub struct NodeEntry {
 }
 
 impl NodeEntry {
-    /// The node's entry in `roster.toml`.
     pub fn to_toml(&self) -> String {
         let Self { name, role, address, identity, spki_sha256 } = self;
         format!(

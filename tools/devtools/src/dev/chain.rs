@@ -43,7 +43,6 @@ pub struct Chain {
 }
 
 impl Chain {
-    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
         let mut payee = None;
         if let Some(name) = &self.fund {

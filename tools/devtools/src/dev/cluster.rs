@@ -76,7 +76,6 @@ impl Cluster {
         Ok(Self { tallyd: find_tallyd(tallyd)?, dir, nodes, ends_with_parent: false })
     }
 
-    /// Its directory.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
@@ -150,7 +149,6 @@ impl Cluster {
         indices.into_iter().try_for_each(|i| self.start(i))
     }
 
-    /// Stops all nodes.
     pub async fn stop_all(&mut self) -> anyhow::Result<()> {
         for index in 0..self.len() {
             self.stop(index).await?;

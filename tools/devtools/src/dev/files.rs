@@ -11,9 +11,7 @@ use tally_domain::facts::Amount;
 
 pub use tally_cli_support::disk::Mode;
 
-/// Name of the cluster.
 pub const CLUSTER: &str = "dev";
-/// The client's tenant.
 pub const TENANT: &str = "acme";
 /// The client that signs and operates the cluster.
 pub const CLIENT: &str = "payouts-1";
@@ -36,7 +34,6 @@ pub const SOLANA_VENDOR: &str = "FVen3X669xLzsi6N2V91DoiyzHzg1uAgqiT8jZ9nS96Z";
 /// USDC on Solana.
 pub const USDC_MINT: &str = "EPjFWdd5AufqSSqeM2qN1xzybapC8G4wEGGkZwyTDt1v";
 
-/// USDT on Tron.
 pub const TRON_USDT: &str = "TR7NHqjeKQxGTCi8q8ZY4pL8otSzgjLj6t";
 /// The Disperse contract on Ethereum, which pays many addresses in one call.
 pub const DISPERSE: &str = "0xd152f549545093347a162dce210e7293f1452150";
@@ -47,16 +44,12 @@ pub const ANVIL_URL: &str = "http://127.0.0.1:8545";
 /// One USDC in its smallest unit.
 pub const USDC_UNIT: u64 = 1_000_000;
 
-/// `bundle.toml`
 pub const BUNDLE: &str = "version = 1\nedition = 5\necdsa_engine = \"native\"\n";
 
-/// `assets.toml`
 pub const ASSETS: &str = include_str!("assets.toml");
 
-/// `networks.toml`
 pub const NETWORKS: &str = include_str!("networks.toml");
 
-/// `wallets.toml`
 pub const WALLETS: &str = r#"# A key's own addresses: the treasury holds the operator's funds, and each customer has a deposit address.
 
 [[key]]
@@ -71,7 +64,6 @@ treasury = ["m"]
 deposits = ["m/0/*"]
 "#;
 
-/// `contracts.toml`
 pub const CONTRACTS: &str = r#"# Rules, limits and approvers see each payment of a batch, if its contract is listed here.
 
 [[batch]]
@@ -96,7 +88,6 @@ pub fn risk_providers(key: &str) -> String {
 /// The velocity limit that the demo exhausts, in USDC. See [`LIMITS`].
 pub const VENDOR_DAILY_LIMIT: u64 = 5_000;
 
-/// `limits.toml`
 pub const LIMITS: &str = include_str!("limits.toml");
 
 /// `lists/vendors.txt`
@@ -110,7 +101,6 @@ bc1p5cyxnuxmeuwuvkwfem96lqzszd02n6xdcjrs20cac6yqjjwudpxqkedrcr = Ink vendor
 FVen3X669xLzsi6N2V91DoiyzHzg1uAgqiT8jZ9nS96Z = Freight vendor
 ";
 
-/// `policy.cedar`
 pub const POLICY: &str = include_str!("policy.cedar");
 
 /// The approvers. The last one operates the client, and so cannot approve its requests.
@@ -170,7 +160,6 @@ level = "info"
     )
 }
 
-/// `profile.toml`
 pub fn profile(client: &str, addresses: &[String]) -> String {
     tally_cli_support::profile::to_toml([TENANT, client, CLUSTER], addresses, "../ca.pem")
 }

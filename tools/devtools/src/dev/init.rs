@@ -52,7 +52,6 @@ pub struct Init {
 }
 
 impl Init {
-    /// Runs the command.
     pub fn run(self) -> anyhow::Result<CommandOutput> {
         let addresses = self.create()?;
         let dir = self.dir.display();

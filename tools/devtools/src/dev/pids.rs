@@ -69,7 +69,6 @@ pub async fn stop_one(dir: &Path, name: &str) -> anyhow::Result<()> {
     }
 }
 
-/// A node that runs.
 struct RunningNode {
     name: String,
     pid: Pid,

@@ -65,7 +65,6 @@ pub struct Received {
     pub line: String,
     /// The headers, by their names in lower case. The values of a repeated header are joined with commas.
     pub headers: BTreeMap<String, String>,
-    /// The body.
     pub body: String,
 }
 

@@ -42,7 +42,6 @@ pub struct Receive {
 }
 
 impl Receive {
-    /// Runs the command.
     pub async fn run(self, out: Printer) -> anyhow::Result<CommandOutput> {
         let file = &self.secret_file;
         let secrets = std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;

@@ -45,7 +45,6 @@ pub struct Replace {
 }
 
 impl Replace {
-    /// Runs the command.
     pub async fn run(self, out: Printer) -> anyhow::Result<CommandOutput> {
         let client = profile::client(&self.dir.join(profile::DEFAULT))?;
         let node = &self.node;

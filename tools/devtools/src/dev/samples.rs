@@ -46,7 +46,6 @@ pub struct Samples {
 }
 
 impl Samples {
-    /// Runs the command.
     pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
         let key = profile.client()?.exact_key(&self.key).await?.key;
         let wallet = wallet(&key, &DerivationPath::default())?;

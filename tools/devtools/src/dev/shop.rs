@@ -42,7 +42,6 @@ pub struct Shop {
 }
 
 impl Shop {
-    /// Runs the command.
     pub async fn run(self, out: Printer) -> anyhow::Result<CommandOutput> {
         let collector = programs::find("tally-collect", "", None)?;
         ensure_python().await?;

@@ -19,7 +19,6 @@ const MODULES: [&str; 6] = [
     "/usr/local/lib/softhsm/libsofthsm2.so",
 ];
 
-/// Bytes of randomness in a PIN.
 const PIN_BYTES: usize = 16;
 
 /// The PKCS#11 module.

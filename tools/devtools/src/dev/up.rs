@@ -37,7 +37,6 @@ pub struct Up {
 }
 
 impl Up {
-    /// Runs the command.
     pub async fn run(self, out: Printer) -> anyhow::Result<CommandOutput> {
         let mut cluster = Cluster::open(&self.dir, self.tallyd.as_deref())?;
         pids::ensure_down(&self.dir)?;

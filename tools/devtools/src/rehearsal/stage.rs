@@ -96,12 +96,10 @@ impl Stage {
         format!(" --recovery-share {}", self.quoted(format!("custodians/{node}/part-{number}.txt")))
     }
 
-    /// A node's backup directory.
     pub fn backup_dir(&self, node: &NodeName) -> String {
         self.quoted(format!("backups/{node}"))
     }
 
-    /// The file of the test wallet.
     pub fn wallet_file(&self) -> String {
         shell_quote(&self.own("wallet.txt"))
     }

@@ -52,7 +52,6 @@ impl PathRange {
         self.bounds().is_none()
     }
 
-    /// The number of paths.
     pub(crate) fn count(&self) -> u64 {
         self.bounds().map_or(1, |(_, first, last)| u64::from(last - first) + 1)
     }
@@ -65,7 +64,6 @@ impl PathRange {
         }
     }
 
-    /// Whether `path` is in the range.
     pub(crate) fn contains(&self, path: &DerivationPath) -> bool {
         match (self, path.steps().split_last()) {
             (Self::One(only), _) => only == path,

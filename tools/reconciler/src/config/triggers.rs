@@ -82,7 +82,6 @@ impl Triggers {
         }
     }
 
-    /// Whether any trigger freezes.
     pub(crate) fn can_freeze(&self) -> bool {
         [
             self.unexplained_transaction,

@@ -43,7 +43,6 @@ struct Change {
     unlogged: Option<U256>,
 }
 
-/// The flows of one block.
 pub(super) struct Flows<'a> {
     watch: &'a Watch,
     block: &'a Block,

@@ -42,7 +42,6 @@ pub(super) struct Unit {
 }
 
 impl Unit {
-    /// An amount in whole units.
     pub(super) fn whole(&self, amount: U256) -> String {
         Amount(amount.to_be_bytes()).format(self.decimals)
     }
@@ -181,7 +180,6 @@ impl Watch {
         self.keys.get(*self.addresses.get(address)?)
     }
 
-    /// Whether an address is watched in a block.
     pub(super) fn covers(&self, address: &Address, block: u64) -> bool {
         self.key_of(address).is_some_and(|key| block > key.start)
     }

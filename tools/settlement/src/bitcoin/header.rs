@@ -8,7 +8,6 @@ use bitcoin::{BlockHash, CompactTarget, merkle_tree};
 /// The fields of a block header except the Merkle root.
 #[derive(Debug, Clone, Copy)]
 pub struct HeaderFields<'a> {
-    /// The block's version.
     pub version: i32,
     /// The previous block's hash in hex. The genesis block has none.
     pub parent: Option<&'a str>,
@@ -16,7 +15,6 @@ pub struct HeaderFields<'a> {
     pub time: u32,
     /// The target in compact form, in hex.
     pub bits: &'a str,
-    /// The nonce.
     pub nonce: u32,
 }
 

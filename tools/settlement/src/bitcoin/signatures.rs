@@ -21,7 +21,6 @@ const CANDIDATES_MAX: usize = 20;
 /// What one input shows about a watched key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeyUse {
-    /// The key has signed this digest.
     Signed(Digest),
     /// The input spends a script of this key, and has no signature by it that could be verified.
     Unverified,

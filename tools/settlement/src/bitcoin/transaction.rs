@@ -27,12 +27,9 @@ pub enum BadTransaction {
     Amount,
 }
 
-/// A previous output.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Output {
-    /// Its script.
     pub script: Vec<u8>,
-    /// Its amount.
     pub satoshis: u64,
 }
 

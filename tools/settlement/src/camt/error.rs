@@ -6,7 +6,6 @@ use tally_chains::iso20022::BadPayment;
 /// Why a file cannot be read as a bank statement. The message says what to do.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BadStatement {
-    /// The file has another format.
     #[error("the file is {0}; ask the bank for the statement in the XML format camt.053, version 02 or later")]
     OtherFormat(&'static str),
     /// The file is compressed.

@@ -30,7 +30,6 @@ impl Tally {
     }
 }
 
-/// The result for one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Matched<'a> {
     /// One for each order.
@@ -42,7 +41,6 @@ pub struct Matched<'a> {
 /// An order, with its file's number and the day on which that file was first signed.
 type Signed = (i64, Day, Order);
 
-/// A booking with its entry.
 type Booked = (Entry, Booking);
 
 /// Matches all bookings of a key against all of its orders. Each order comes with a number that identifies its file,

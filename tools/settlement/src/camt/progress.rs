@@ -26,7 +26,6 @@ pub enum FileState {
 /// What the statements show about a payment file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Progress {
-    /// The state of the whole file.
     pub state: FileState,
     /// Names the transfers that are not booked exactly once. Otherwise empty.
     pub detail: String,
@@ -44,7 +43,6 @@ pub struct Progress {
 pub struct Debited {
     /// The account, as its statements name it.
     pub account: String,
-    /// The account's currency.
     pub currency: String,
     /// The requested execution date, if it can be read.
     pub execution: Option<Day>,

@@ -6,7 +6,6 @@ use super::value::{Day, Money, fingerprint};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// A statement with all of its pages.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Statement {
     /// Its period and balances.

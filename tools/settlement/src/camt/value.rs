@@ -21,7 +21,6 @@ const TEXT_MAX_CHARS: usize = 100;
 /// What banks and payers write in place of a reference.
 const PLACEHOLDERS: [&str; 6] = ["NOTPROVIDED", "NOT PROVIDED", "NONREF", "NOTAVAILABLE", "N/A", "0"];
 
-/// An amount in a currency.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Money {
     /// The currency's code.

@@ -34,7 +34,6 @@ impl Parent {
         Some(Self { key: root.derive_pub(&curve, &steps).ok()?, curve, has_children })
     }
 
-    /// The address of this key.
     pub fn address(&self) -> Address {
         address(&self.key)
     }

@@ -19,9 +19,7 @@ const TRANSFER_SELECTOR: [u8; 4] = [0xa9, 0x05, 0x9c, 0xbb];
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Value")]
 pub struct Header {
-    /// The block's number.
     pub number: u64,
-    /// The block's hash.
     pub hash: B256,
     /// The hash of the block before it.
     pub parent: B256,
@@ -65,7 +63,6 @@ pub struct Deposit {
     /// The stated hash.
     #[serde(with = "text")]
     pub transaction: B256,
-    /// The watched address.
     #[serde(with = "text")]
     pub to: Address,
     /// The amount, in wei.
@@ -110,7 +107,6 @@ impl Block {
         self.transactions.iter().map(|tx| bytes(tx, "hash")).collect()
     }
 
-    /// The number of its transactions.
     pub fn transaction_count(&self) -> usize {
         self.transactions.len()
     }

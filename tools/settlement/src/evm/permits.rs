@@ -49,7 +49,6 @@ impl TokenState {
     }
 }
 
-/// The data of a transaction.
 #[derive(Debug, Clone, Default)]
 pub struct CallData(pub Bytes);
 

@@ -25,15 +25,11 @@ pub const TRANSFER_TOPIC: B256 = events::Transfer::SIGNATURE_HASH;
 pub const TOKEN_TOPICS: [B256; 3] =
     [TRANSFER_TOPIC, events::Approval::SIGNATURE_HASH, events::AuthorizationUsed::SIGNATURE_HASH];
 
-/// One log of a contract.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Value")]
 pub struct Log {
-    /// The contract that emitted it.
     pub contract: Address,
-    /// The hash of its block.
     pub block_hash: B256,
-    /// The hash of its transaction.
     pub transaction: B256,
     /// Its position in the block.
     pub index: u32,
@@ -41,28 +37,22 @@ pub struct Log {
     data: Bytes,
 }
 
-/// The receipt of a transaction.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Value")]
 pub struct Receipt {
     /// The stated hash of its transaction, or zero.
     pub transaction: B256,
-    /// The number of its block.
     pub block: u64,
-    /// The hash of its block.
     pub block_hash: B256,
     /// What the transaction did.
     pub execution: Execution,
     /// Everything that its sender was charged for it, in wei.
     pub fee: U256,
-    /// The logs of all contracts.
     pub logs: Vec<Log>,
 }
 
-/// What a transaction did.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Execution {
-    /// It reverted.
     Reverted,
     /// It called a Safe, which reported that its own call had failed.
     SafeCallFailed,
@@ -75,7 +65,6 @@ pub enum Execution {
 /// A payment of an ERC-20 token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transfer {
-    /// The token's contract.
     #[serde(with = "text")]
     pub token: Address,
     /// The payee.

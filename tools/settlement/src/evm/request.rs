@@ -24,7 +24,6 @@ pub struct Request {
 /// How the chain shows the outcome of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RequestKind {
-    /// The request is a transaction.
     Transaction {
         /// The sender's nonce.
         nonce: u64,

@@ -26,7 +26,6 @@ pub enum TokenEvent {
     },
     /// An allowance has a new value. Some tokens also log this when a spender uses a part of it.
     Approval {
-        /// The spender.
         #[serde(with = "text")]
         spender: Address,
         /// The new value.
@@ -35,7 +34,6 @@ pub enum TokenEvent {
     },
     /// A transfer authorization (EIP-3009) was used.
     AuthorizationUsed {
-        /// The authorization's nonce.
         #[serde(with = "text")]
         nonce: B256,
     },
@@ -44,16 +42,13 @@ pub enum TokenEvent {
 /// The logs of one token about one owner in one transaction.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenActivity {
-    /// The token's contract.
     #[serde(with = "text")]
     pub token: Address,
     /// The watched address.
     #[serde(with = "text")]
     pub owner: Address,
-    /// The transaction's hash.
     #[serde(with = "text")]
     pub transaction: B256,
-    /// The transaction's sender.
     #[serde(with = "text")]
     pub sender: Address,
     /// The address that the transaction called.
@@ -70,16 +65,13 @@ pub enum Origin {
     Cluster,
     /// The owner, outside the cluster. The transaction itself is reported, so its logs are not.
     Stolen,
-    /// Somebody else.
     Other,
 }
 
 /// A signed statement that lets another account's transaction move an owner's tokens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grant {
-    /// The kind of statement.
     pub kind: GrantKind,
-    /// The token's contract.
     #[serde(with = "text")]
     pub token: Address,
     /// The owner of the tokens.
@@ -95,7 +87,6 @@ pub struct Grant {
     pub deadline: Option<u64>,
 }
 
-/// The kinds of grant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum GrantKind {
     /// It sets an allowance in the token, once.
@@ -130,16 +121,10 @@ pub enum Unexplained {
     Outflow {
         /// The payee.
         to: Address,
-        /// The amount.
         amount: U256,
     },
     /// A spender has received an allowance.
-    Approval {
-        /// The spender.
-        spender: Address,
-        /// The amount.
-        amount: U256,
-    },
+    Approval { spender: Address, amount: U256 },
 }
 
 /// The allowances and the unused grants of one owner for one token.
