@@ -40,7 +40,6 @@ pub fn fast(root: &Path) -> anyhow::Result<()> {
     result
 }
 
-/// Runs one group.
 pub fn group(root: &Path, name: &str) -> anyhow::Result<()> {
     let tiers = Tiers::read(root)?;
     let group = tiers.group(name)?;

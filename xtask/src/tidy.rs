@@ -25,7 +25,6 @@ use anyhow::bail;
 use tree::Tree;
 pub use words::WORDS_MAX;
 
-/// A violation of a rule.
 #[derive(Debug)]
 pub struct Finding {
     /// Relative to the root of the workspace.

@@ -15,7 +15,6 @@ pub(crate) const CLUSTER_PROGRAM: &str = "tally-e2e::e2e";
 /// The folder of that program's modules.
 pub(crate) const CLUSTER_FOLDER: &str = "tests/e2e";
 
-/// The whole file.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Tiers {

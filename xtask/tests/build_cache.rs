@@ -1,5 +1,5 @@
 //! The shared build and its cache, with the real scripts, cargo and clippy on checkouts of a small workspace.
-#![allow(clippy::unwrap_used, missing_docs, reason = "tests fail loudly")]
+#![allow(clippy::unwrap_used, reason = "tests fail loudly")]
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

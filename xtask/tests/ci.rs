@@ -1,5 +1,5 @@
 //! The failure reports of the gate, and what the tiers, continuous integration and the quick check select.
-#![allow(clippy::unwrap_used, missing_docs, reason = "tests fail loudly")]
+#![allow(clippy::unwrap_used, reason = "tests fail loudly")]
 
 use std::fs;
 use std::path::Path;

@@ -1,5 +1,5 @@
 //! `cargo xtask codegen` on a small contract.
-#![allow(clippy::unwrap_used, missing_docs, reason = "tests fail loudly")]
+#![allow(clippy::unwrap_used, reason = "tests fail loudly")]
 
 use std::fs;
 

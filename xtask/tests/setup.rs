@@ -1,5 +1,5 @@
 //! What the two commands check before they compile, and which programs the fast tier gets.
-#![allow(clippy::unwrap_used, missing_docs, reason = "tests fail loudly")]
+#![allow(clippy::unwrap_used, reason = "tests fail loudly")]
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

@@ -1,5 +1,5 @@
 //! Each rule of `cargo xtask tidy` against a small tree that breaks it and one that does not.
-#![allow(clippy::unwrap_used, clippy::panic, clippy::string_slice, missing_docs, reason = "tests fail loudly")]
+#![allow(clippy::unwrap_used, clippy::panic, clippy::string_slice, reason = "tests fail loudly")]
 
 use std::fs;
 

@@ -4,7 +4,6 @@ use super::Finding;
 use super::lexer::{Comment, Token};
 use super::tree::SourceFile;
 
-/// Checks one file.
 pub fn check(file: &SourceFile) -> Vec<Finding> {
     let finding =
         |line, advice: &str| Finding { path: file.path.clone(), line, rule: "habits", advice: advice.to_owned() };

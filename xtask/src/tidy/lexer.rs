@@ -13,7 +13,6 @@ pub struct Lexed {
 /// An identifier or keyword, a literal (as `""`), a lifetime (as `'`) or a single character of punctuation.
 #[derive(Clone, Debug)]
 pub struct Token {
-    /// The token itself.
     pub text: String,
     /// Counted from 1.
     pub line: usize,

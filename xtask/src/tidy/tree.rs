@@ -33,7 +33,6 @@ pub struct Member {
     pub targets: Vec<Target>,
 }
 
-/// One Rust file.
 pub struct SourceFile {
     /// The short name of the crate that contains the file.
     pub short_name: String,
@@ -41,7 +40,6 @@ pub struct SourceFile {
     pub path: PathBuf,
     /// The path relative to the crate's directory, such as `src/lib.rs`.
     pub path_in_crate: PathBuf,
-    /// The file's content.
     pub text: String,
     /// The file's lexical tokens and comments.
     pub lexed: Lexed,
