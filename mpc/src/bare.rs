@@ -67,7 +67,6 @@ impl BareShare {
         SecretBytes::new([&[FORMAT_TAG], self.scalar.expose()].concat())
     }
 
-    /// The party that holds the share.
     pub fn party(&self) -> PartyIndex {
         self.me
     }
@@ -95,10 +94,12 @@ pub fn reconstruct_key(record: &KeyRecord, shares: &[BareShare]) -> Result<Secre
     if parties.len() != shares.len() || parties.len() < usize::from(record.threshold.t()) {
         return Err(Fault::caller(Misuse::Count));
     }
+
     let key = match record.scheme {
         Scheme::Ed25519 => interpolate::<Ed25519>(shares),
         Scheme::EcdsaSecp256k1 | Scheme::Taproot => interpolate::<Taproot>(shares),
     }?;
+
     let matches_key = public_point(record.scheme, key.expose())? == record.public_key;
     if matches_key { Ok(key) } else { Err(Fault::caller(Misuse::BadPublicKey)) }
 }
@@ -116,6 +117,7 @@ fn public_point(scheme: Scheme, scalar: &[u8]) -> Result<Vec<u8>, Fault> {
     fn for_suite<C: Suite>(scalar: &[u8]) -> Result<Vec<u8>, Fault> {
         point_bytes::<C>(times_generator(&*read_secret::<C>(scalar)?)).ok_or(Fault::caller(Misuse::BadShare))
     }
+
     on_wiped_stack(|| match scheme {
         Scheme::Ed25519 => for_suite::<Ed25519>(scalar),
         Scheme::EcdsaSecp256k1 | Scheme::Taproot => for_suite::<Taproot>(scalar),

@@ -1,5 +1,6 @@
-//! Several signatures in one session. Each has its own presignature, and one hash (the binding) identifies all the
-//! presignatures in order. One message carries all partial signatures, so a signer sends all of them or none.
+//! Several signatures in one session (section 4.3). Each has its own presignature, and one hash (the binding)
+//! identifies all the presignatures in order. One message carries all partial signatures, so a signer sends all of them
+//! or none.
 //!
 //! A batch of one is byte-identical to an unbatched signature, with the same session ID, messages, binding and partial
 //! signature.
@@ -27,6 +28,7 @@ impl Presignatures {
         if let [only] = self.0.as_slice() {
             return only.binding();
         }
+
         let hash = TaggedHash::new("tally/v1/presignatures").number(self.0.len() as u64);
         self.0.iter().fold(hash, |hash, presignature| hash.field(&presignature.binding().0)).finish()
     }
@@ -45,14 +47,17 @@ pub fn partials(
     if presignatures.0.len() != inputs.len() {
         return Err(Fault::caller(Misuse::Count));
     }
+
     let pairs = presignatures.0.into_iter().zip(inputs);
     let results = pairs.map(|(presignature, input)| online::partial(presignature, share, chain_code, input));
     let (combiners, parts): (_, Vec<_>) = results.collect::<Result<_, _>>()?;
+
     let mut bytes = Vec::new();
     match parts.as_slice() {
         [only] => bytes.extend(only),
         parts => parts.iter().try_for_each(|part| append(&mut bytes, part))?,
     }
+
     Ok((BatchCombiner { scheme: share.scheme(), combiners }, bytes))
 }
 
@@ -93,6 +98,7 @@ pub fn combine(
             input_partials.insert(*from, part.to_vec());
         }
     }
+
     by_input.iter().zip(inputs).map(|(partials, input)| online::combine(partials, record, signers, input)).collect()
 }
 
@@ -118,5 +124,6 @@ fn split(mut message: &[u8], count: usize) -> Option<Vec<&[u8]>> {
         parts.push(part);
         message = rest;
     }
+
     message.is_empty().then_some(parts)
 }

@@ -31,6 +31,7 @@ impl Channel {
         if edition.lacks(EditionRule::EncryptedFrames) {
             return (Self { secret: None, nonces: BTreeMap::new() }, **random);
         }
+
         let public = on_wiped_stack(|| MontgomeryPoint::mul_base_clamped(**random));
         (Self { secret: Some(random), nonces: BTreeMap::new() }, public.0)
     }
@@ -46,6 +47,7 @@ impl Channel {
     /// [`Misuse::NotAMember`] for a receiver without a hello.
     pub fn encrypt(&self, mut frames: Vec<Outgoing>) -> Result<Vec<Outgoing>, Fault> {
         let Some(secret) = &self.secret else { return Ok(frames) };
+
         let bug = Fault::Bug { what: "encrypting a frame" };
         for Outgoing { to, bytes } in &mut frames {
             let (header, body) = bytes.split_at_mut_checked(HEADER_BYTES).ok_or(bug)?;
@@ -54,6 +56,7 @@ impl Channel {
             })?;
             bytes.extend_from_slice(tag.as_ref());
         }
+
         Ok(frames)
     }
 
@@ -64,13 +67,17 @@ impl Channel {
     pub fn decrypt(&self, from: PartyIndex, frame: &[u8]) -> Result<Zeroizing<Vec<u8>>, Fault> {
         let mut frame = Zeroizing::new(frame.to_vec());
         let Some(secret) = &self.secret else { return Ok(frame) };
+
         let round = frame.get(1).copied().unwrap_or_default();
         let malformed = Fault::Violation { culprit: from, round, what: BadMessage::Malformed };
         let (header, body) = frame.split_at_mut_checked(HEADER_BYTES).ok_or(malformed)?;
+
+        // The key depends on the header, so a changed header fails here too. `Machine` checks whose header it is.
         let length = on_wiped_stack(|| {
             let opened = self.key(secret, from, header)?.open_in_place(nonce(), Aad::empty(), body);
             opened.map(|body| body.len()).map_err(|_| malformed)
         })?;
+
         frame.truncate(HEADER_BYTES + length);
         Ok(frame)
     }
@@ -80,6 +87,7 @@ impl Channel {
         let public = self.nonces.get(&peer).ok_or(Fault::caller(Misuse::NotAMember(peer)))?;
         let shared = MontgomeryPoint(*public).mul_clamped(*secret);
         let key = TaggedHash::new("tally/v1/frame-key").field(shared.as_bytes()).field(header).finish();
+
         UnboundKey::new(&AES_256_GCM, key.as_bytes())
             .map(LessSafeKey::new)
             .map_err(|_| Fault::Bug { what: "frame key" })

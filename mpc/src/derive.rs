@@ -1,6 +1,6 @@
-//! Non-hardened child key derivation. It uses only public data, so every node gets the same result. secp256k1 follows
-//! BIP-32, and Ed25519 uses an analogous construction. For Taproot, the BIP-32 child is the internal key of an output
-//! (BIP-86), and the output key signs.
+//! Non-hardened child key derivation (section 7). It uses only public data, so every node gets the same result.
+//! secp256k1 follows BIP-32, and Ed25519 uses an analogous construction. For Taproot, the BIP-32 child is the internal
+//! key of an output (BIP-86), and the output key signs.
 
 mod ed25519;
 mod secp256k1;
@@ -76,7 +76,9 @@ pub fn derive_output(
     if let Some(key) = CACHE.lock().get(&arguments) {
         return Ok(key.clone());
     }
+
     let key = compute(scheme, public_key, chain_code, path, merkle_root)?;
+
     let mut cache = CACHE.lock();
     if cache.len() >= CACHE_MAX {
         cache.clear();
@@ -95,6 +97,7 @@ fn compute(
     if merkle_root.is_some() && scheme != Scheme::Taproot {
         return Err(Fault::caller(Misuse::Scripts));
     }
+
     let (public_key, tweak, chain_code) = match scheme {
         Scheme::Ed25519 => ed25519::child(public_key, chain_code, path)?,
         Scheme::EcdsaSecp256k1 => {
@@ -107,6 +110,7 @@ fn compute(
             (output.to_vec(), tweak, chain_code)
         }
     };
+
     Ok(DerivedKey { public_key, tweak, chain_code, merkle_root })
 }
 
@@ -116,6 +120,7 @@ fn hmac_step(chain_code: &Digest, parent: &[u8], step: u32) -> Result<([u8; 32],
     mac.update(parent);
     mac.update(&step.to_be_bytes());
     let output: [u8; 64] = mac.finalize().into_bytes().into();
+
     let (left, right) = output.split_first_chunk::<32>().ok_or(Fault::Bug { what: "half an HMAC" })?;
     let chain_code = Digest::from_slice(right).ok_or(Fault::Bug { what: "half an HMAC" })?;
     Ok((*left, chain_code))

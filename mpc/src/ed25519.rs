@@ -2,7 +2,8 @@
 //!
 //! It gives the same bytes as `frost-ed25519`, whose generic code multiplies without tables and encodes a point again
 //! for each use. Here a point stays beside its encoding. Nonces and shares are handled in constant time, and
-//! commitments, which are public, in variable time.
+//! commitments, which are public, in variable time. The formulas in the comments are those of section 9.3 of the
+//! specification.
 
 use crate::derive::DerivedKey;
 use curve25519_dalek_4::edwards::CompressedEdwardsY;
@@ -31,6 +32,7 @@ impl Point {
     pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
         let bytes = bytes.try_into().ok()?;
         let point = CompressedEdwardsY(bytes).decompress()?;
+
         // The scalar -1 is the order minus one, so adding the point once more gives the order times the point.
         let times_order =
             EdwardsPoint::vartime_double_scalar_mul_basepoint(&-Scalar::ONE, &point, &Scalar::ZERO) + point;
@@ -112,25 +114,35 @@ impl Nonces {
         rng: &mut R,
     ) -> Option<(Self, Commitment, OrderProof)> {
         static EIGHTH: LazyLock<Scalar> = LazyLock::new(|| Scalar::from(8_u8).invert());
+
+        // d_i and e_i, each Hs("nonce", 32 random bytes ‖ share_i).
         let mut scalars = Box::new(Zeroizing::new([Scalar::ZERO; 2]));
         for scalar in scalars.iter_mut() {
             let mut random = Zeroizing::new([0; 32]);
             rng.fill_bytes(random.as_mut_slice());
             *scalar = hash_to_scalar(&[CONTEXT, b"nonce", random.as_slice(), share.as_bytes()]);
         }
+
+        // D_i = 8·D'_i and E_i = 8·E'_i. One multiplication thus gives both a point and its order proof.
         let eighths = scalars.each_ref().map(|scalar| EdwardsPoint::mul_base(&Zeroizing::new(scalar * *EIGHTH)));
         let [hiding, binding] = eighths.map(|eighth| Point::publish(eighth.mul_by_cofactor()));
         let commitment = Commitment { party: me, hiding: hiding?, binding: binding? };
+
         Some((Self { scalars, me, committed: commitment.to_bytes() }, commitment, OrderProof(eighths)))
     }
 
     /// Signs under a child of the key that `share` belongs to. `list` has the commitments of distinct signers, in the
     /// order of their index. Returns `None` if it lacks this signer's own, or if R is the identity.
     pub(crate) fn sign(&self, share: &Scalar, key: &DerivedKey, list: &[Commitment], message: &[u8]) -> Option<Signed> {
+        // RFC 9591 requires a signer to find its own commitments in the list before it uses the nonces.
         let position = list.iter().position(|entry| entry.party == self.me && entry.to_bytes() == self.committed)?;
+
+        // R = Σ (D_j + ρ_j·E_j). All of these values are public, so variable time is safe.
         let factors = binding_factors(&key.public_key, list, message);
         let bound = EdwardsPoint::vartime_multiscalar_mul(&factors, list.iter().map(|entry| entry.binding.point));
         let big_r = Point::publish(list.iter().fold(bound, |sum, entry| sum + entry.hiding.point))?.bytes;
+
+        // z_i = d_i + ρ_i·e_i + λ_i·x_i·c, where `weight` is λ_i·c and `child_share` is x_i.
         let weight = lagrange(self.me, list)? * hash_to_scalar(&[&big_r, &key.public_key, message]);
         let child_share = Zeroizing::new(share + read_scalar(key.tweak)?);
         let [hiding, binding] = &**self.scalars;
@@ -143,11 +155,13 @@ pub(crate) fn read_scalar(bytes: [u8; 32]) -> Option<Scalar> {
     Scalar::from_canonical_bytes(bytes).into()
 }
 
+/// `ρ_j` for each signer. It hashes the key, the message and all commitments, so a change to any of them changes R.
 fn binding_factors(public_key: &[u8], list: &[Commitment], message: &[u8]) -> Vec<Scalar> {
     let identifier = |entry: &Commitment| Scalar::from(entry.party.get()).to_bytes();
     let encoded = Vec::from_iter(list.iter().map(|entry| [identifier(entry), entry.hiding.bytes, entry.binding.bytes]));
     let list_hash = hash(&[CONTEXT, b"com", encoded.as_flattened().as_flattened()]);
     let message_hash = hash(&[CONTEXT, b"msg", message]);
+
     let factor = |entry| hash_to_scalar(&[CONTEXT, b"rho", public_key, &message_hash, &list_hash, &identifier(entry)]);
     list.iter().map(factor).collect()
 }
@@ -157,6 +171,7 @@ fn lagrange(me: PartyIndex, list: &[Commitment]) -> Option<Scalar> {
     /// The inverses of 1, 2, and so on, up to the largest difference between two indices.
     static INVERSES: LazyLock<Vec<Scalar>> =
         LazyLock::new(|| (1..PartyIndex::MAX).map(|difference| Scalar::from(difference).invert()).collect());
+
     let factor = |peer: PartyIndex| {
         let inverse = INVERSES.get(usize::from(peer.get().abs_diff(me.get())).checked_sub(1)?)?;
         let magnitude = Scalar::from(peer.get()) * inverse;

@@ -8,7 +8,8 @@ use tally_ecdsa::Check;
 /// (S-3.18).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
-    /// The caller passed invalid arguments. The state machine is unchanged.
+    /// The caller passed invalid arguments. The state machine is unchanged, unless the error arose inside a round, as
+    /// it does when a reshare finds an invalid public share in the old key record.
     #[error("invalid input to the threshold protocol: {what:?}")]
     Caller {
         /// The kind of misuse.
@@ -19,15 +20,13 @@ pub enum Fault {
     /// OT secrets, which the legacy engine keeps until the key has new shares.
     #[error("party {culprit} cheated in round {round}: {what:?}")]
     Malicious {
-        /// The malicious party.
         culprit: PartyIndex,
         /// The round in which it was detected.
         round: u8,
-        /// The check that failed.
         what: FailedCheck,
     },
-    /// The legacy engine panicked while checking messages, which reveals as much to their senders as a failed check (S-3.16).
-    /// The caller bans a `culprit` as for [`Fault::Malicious`].
+    /// The legacy engine panicked while checking messages, which reveals as much to their senders as a failed check
+    /// (S-3.16). The caller bans a `culprit` as for [`Fault::Malicious`].
     #[error("the check of round {round} crashed")]
     Crashed {
         /// The party whose messages were being checked. `None` with several senders, because the panic cannot be
@@ -39,11 +38,9 @@ pub enum Fault {
     /// A message is invalid at this point in the protocol. There is no ban, because detecting it used no secret.
     #[error("party {culprit} broke the protocol in round {round}: {what:?}")]
     Violation {
-        /// The sender.
         culprit: PartyIndex,
         /// This node's round at the time.
         round: u8,
-        /// The defect in the message.
         what: BadMessage,
     },
     /// The parties disagree, and the fault cannot be attributed. A new session may succeed.
@@ -51,7 +48,6 @@ pub enum Fault {
     Mismatch {
         /// The round in which it was detected.
         round: u8,
-        /// The subject of the disagreement.
         what: Disagreement,
     },
     /// An internal error in this crate.

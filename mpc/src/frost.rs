@@ -64,7 +64,8 @@ pub(crate) fn identifier<C: Ciphersuite>(party: PartyIndex) -> Result<Identifier
     Identifier::try_from(u16::from(party.get())).map_err(|_| Fault::Bug { what: "party index zero" })
 }
 
-/// Returns this node's share of a Taproot output key. Adding the tweak to every share adds it to the shared secret.
+/// Returns this node's share of a Taproot output key, the `x_i` of section 9.3. Adding the tweak to every share adds it
+/// to the shared secret.
 ///
 /// The child may be chosen after the nonces are known, which would be unsafe for ECDSA presignatures. It is safe here
 /// because FROST hashes the key into its binding factors, and EdDSA and BIP-340 hash it into the challenge.
@@ -73,6 +74,7 @@ pub(crate) fn signing_share(root: &KeyPackage<Taproot>, derived: &DerivedKey) ->
     if derived.is_root() {
         return Ok(root.clone().tweak(merkle_root));
     }
+
     let tweak = tweak_scalar::<Taproot>(derived)?;
     let offset = <Taproot as Ciphersuite>::Group::generator() * tweak;
     let child = KeyPackage::new(
@@ -82,6 +84,8 @@ pub(crate) fn signing_share(root: &KeyPackage<Taproot>, derived: &DerivedKey) ->
         VerifyingKey::new(root.verifying_key().to_element() + offset),
         *root.min_signers(),
     );
+
+    // The tweak of BIP-341 hashes the child key, so it comes after the path's tweak (section 7.2).
     Ok(child.tweak(merkle_root))
 }
 
@@ -93,11 +97,13 @@ pub(crate) fn signing_public<C: Suite>(
     if derived.is_root() {
         return Ok(C::signing_public(root, derived));
     }
+
     let offset = C::Group::generator() * tweak_scalar::<C>(derived)?;
     let shares = root.verifying_shares().iter();
     let shares: BTreeMap<_, _> =
         shares.map(|(id, share)| (*id, VerifyingShare::new(share.to_element() + offset))).collect();
     let key = VerifyingKey::new(root.verifying_key().to_element() + offset);
+
     Ok(C::signing_public(PublicKeyPackage::new(shares, key, root.min_signers()), derived))
 }
 
@@ -114,6 +120,7 @@ pub(crate) fn public_keys<C: Suite>(key: &crate::share::KeyPublic) -> Result<Pub
         let bytes = key.public_share(party).ok_or(Fault::caller(Misuse::BadPublicKey))?;
         shares.insert(identifier(party)?, VerifyingShare::deserialize(bytes).map_err(bad_public_key)?);
     }
+
     let verifying_key = VerifyingKey::deserialize(&key.public_key).map_err(bad_public_key)?;
     Ok(PublicKeyPackage::new(shares, verifying_key, Some(u16::from(key.threshold.t()))))
 }
@@ -126,6 +133,7 @@ pub(crate) fn classify_error<C: Ciphersuite>(error: &Error<C>, round: u8, fallba
         Error::InvalidSignatureShare { .. } => FailedCheck::Partial,
         _ => return Fault::Mismatch { round, what: fallback },
     };
+
     let culprits = error.culprits();
     let is_culprit = |p: &PartyIndex| identifier(*p).is_ok_and(|id| culprits.contains(&id));
     let culprit = (1..=PartyIndex::MAX).filter_map(|i| PartyIndex::new(i).ok()).find(is_culprit);

@@ -1,4 +1,4 @@
-//! The import of an existing private key (`docs/adr/0041-importing-keys.md`).
+//! The import of an existing private key (section 6, and `docs/adr/0041-importing-keys.md`).
 //!
 //! An offline program splits the key with Shamir's scheme. The holders do not trust it: each checks the public shares
 //! and its own share. All holders then deal their shares in a [`Reshare`], which is the only use of a [`DealtShare`].
@@ -58,6 +58,7 @@ fn deal_in<C: Suite, R: CryptoRng + ?Sized>(
     let encode = |point| point_bytes::<C>(point).ok_or(Fault::caller(Misuse::BadShare));
     let key = read_secret::<C>(secret.expose())?;
     let public_key = encode(times_generator::<C>(&key))?;
+
     let polynomial = Polynomial::<C>::random(key, threshold.t(), rng);
     let mut dealt = Dealt { public_key, public_shares: Vec::new(), shares: Vec::new() };
     for party in threshold.parties() {
@@ -65,6 +66,7 @@ fn deal_in<C: Suite, R: CryptoRng + ?Sized>(
         dealt.public_shares.push(encode(times_generator::<C>(&share))?);
         dealt.shares.push(SecretBytes::new(share.serialize()));
     }
+
     Ok(dealt)
 }
 
@@ -87,12 +89,14 @@ fn check_in<C: Suite>(params: &ImportParams) -> Result<(), BadDealing> {
     let read = |(party, bytes): (PartyIndex, &Vec<u8>)| Some((party, read_point::<C>(bytes)?));
     let shares: Option<Vec<_>> = threshold.parties().zip(&params.public_shares).map(read).collect();
     let shares = shares.filter(|shares| shares.len() == usize::from(threshold.n())).ok_or(BadDealing::Point)?;
+
     let (first, others) = shares.split_at_checked(usize::from(threshold.t()) - 1).ok_or(BadDealing::Point)?;
     for other in others {
         if value_at_zero::<C>(&[first, &[*other]].concat())? != key {
             return Err(BadDealing::Polynomial);
         }
     }
+
     if value_at_zero::<C>(first)? == key { Err(BadDealing::Degree) } else { Ok(()) }
 }
 
@@ -117,6 +121,7 @@ impl DealtShare {
     /// [`BadDealing`].
     pub fn new(params: &ImportParams, node: &NodeName, scalar: &SecretBytes) -> Result<Self, BadDealing> {
         check_public_shares(params)?;
+
         let ImportTarget { cluster, tenant, name, spec, holders, .. } = params.target.clone();
         let from = Box::new(KeyRecord {
             cluster,
@@ -134,6 +139,7 @@ impl DealtShare {
             transcript: Digest([0; 32]),
             imported: true,
         });
+
         let party = from.party(node).ok_or(BadDealing::Share)?;
         let share = BareShare::new(&from, party, scalar).map_err(|_| BadDealing::Share)?;
         Ok(Self { from, share })

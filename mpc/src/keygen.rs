@@ -1,5 +1,5 @@
-//! Key generation by all n share-holders. The result is only a proposal. The key exists once all n have signed its
-//! record (S-3.24), which establishes agreement on the transcript and every public share.
+//! Key generation by all n share-holders (sections 5 and 9.2). The result is only a proposal. The key exists once all n
+//! have signed its record (invariant 13, S-3.24), which establishes agreement on the transcript and every public share.
 
 mod frost;
 
@@ -61,6 +61,7 @@ impl Keygen {
         if me.get() > threshold.n() {
             return Err(Fault::caller(Misuse::NotASigner));
         }
+
         let peers = threshold.parties().filter(|p| *p != me).collect();
         let ctx = |kind| PartyContext { kind, session, me, peers };
         let (ctx, round, messages) = match scheme {
@@ -84,6 +85,7 @@ impl Keygen {
                 (ctx, Round::TaprootCommitments(round), messages)
             }
         };
+
         let (machine, outgoing) = Machine::start(ctx, round, messages);
         Ok((Self(machine), outgoing))
     }
@@ -118,6 +120,7 @@ impl Round {
         fn next<S>(round: fn(S) -> Round, (state, messages): (S, Messages)) -> Step<Round, KeygenOutput> {
             Step::Next(round(state), messages)
         }
+
         Ok(match self {
             Self::EcdsaCommitments(state, threshold) => {
                 let (state, bodies) = native::step(bodies, |received| state.open(received))?;
@@ -156,7 +159,7 @@ pub(crate) fn echo<'a>(
     broadcasts.into_iter().fold(start, add).finish()
 }
 
-/// Hashes the whole key generation: the broadcasts and the result.
+/// Hashes the whole key generation: the broadcasts and the result. This is the `transcript` of section 5.
 fn transcript(ctx: &PartyContext, broadcasts: &[Digest], share: &KeyShare, chain_code: &Digest) -> Digest {
     let public = share.public();
     let mut hash = TaggedHash::new("tally/v1/keygen-transcript")
@@ -168,6 +171,7 @@ fn transcript(ctx: &PartyContext, broadcasts: &[Digest], share: &KeyShare, chain
     for broadcast in broadcasts {
         hash = hash.field(broadcast.as_bytes());
     }
+
     hash = hash.field(&public.public_key).field(chain_code.as_bytes());
     public.public_shares.iter().fold(hash, |hash, share| hash.field(share)).finish()
 }

@@ -39,6 +39,7 @@ pub(crate) fn classify_abort(abort: &Abort, me: PartyIndex, round: u8) -> Fault 
     if let AbortKind::BanCounterparty(party) = abort.kind {
         return blame(party, FailedCheck::Multiplication);
     }
+
     let mismatch = |cause| Fault::Mismatch { round, what: cause };
     match abort.reason {
         AbortReason::ProofVerificationFailed { counterparty } => blame(counterparty, FailedCheck::Proof),

@@ -18,7 +18,9 @@
 //! ECDSA has two engines, and the [`SessionId`] says which one a session uses. `tally-ecdsa` has the arithmetic of the
 //! native one. The module `legacy` has everything that concerns the other, and is the one exception to purity.
 //!
-//! `docs/internals/protocol-specification.md` defines the messages, and section numbers refer to it.
+//! `docs/internals/protocol-specification.md` defines the messages. Section numbers refer to it unless they name
+//! another source, and the formulas in comments use its notation. The invariants are those of `ARCHITECTURE.md`, and
+//! IDs such as S-3.15 are those of `docs/internals/requirements.md`.
 
 pub mod bare;
 pub mod batch;

@@ -1,5 +1,5 @@
-//! Round handling shared by all state machines: tracks expected senders, buffers current and early messages, and
-//! detects when a round is complete.
+//! Round handling shared by all state machines (section 4.2): tracks expected senders, buffers current and early
+//! messages, and detects when a round is complete.
 
 use crate::fault::{BadMessage, Fault, Misuse};
 use crate::session::SessionId;
@@ -13,9 +13,7 @@ use zeroize::Zeroizing;
 /// A message to one party. It may contain secrets and must go only to that party's encrypted channel, so there is no
 /// `Debug`.
 pub struct Outgoing {
-    /// The receiver.
     pub to: PartyIndex,
-    /// The encoded message.
     pub bytes: Vec<u8>,
 }
 
@@ -159,9 +157,12 @@ impl<S> Machine<S> {
         if !self.senders().any(|sender| sender == from) {
             return Err(Fault::caller(Misuse::NotAMember(from)));
         }
+
         // Take the state before anything can fail, so that the protocol cannot continue after a fault.
         let mut state = self.state.take().ok_or(Fault::caller(Misuse::Ended))?;
         self.accept(from, bytes).map_err(|what| Fault::Violation { culprit: from, round: self.round, what })?;
+
+        // A round runs only when it has every sender's body. The early messages can complete the next round at once.
         let mut outgoing = Vec::new();
         while self.current_messages.len() == self.senders().count() {
             let bodies = RoundMessages { round: self.round, by_sender: std::mem::take(&mut self.current_messages) };
@@ -175,10 +176,13 @@ impl<S> Machine<S> {
                 Step::Done(output) => return Ok(Progress::Done(outgoing, output)),
             }
         }
+
         self.state = Some(state);
         Ok(Progress::Wait(outgoing))
     }
 
+    /// Checks a frame's size, version, round and hash, and keeps its body. No body is decoded before its round is
+    /// complete.
     fn accept(&mut self, from: PartyIndex, bytes: &[u8]) -> Result<(), BadMessage> {
         let PartyContext { kind, session, me, .. } = self.ctx;
         let round = wire::read_round(kind, bytes)?;
@@ -189,6 +193,7 @@ impl<S> Machine<S> {
         } else {
             return Err(BadMessage::OutOfTurn);
         };
+
         let body = wire::unframe(&MessageAddress { kind, session, round, from, to: me }, bytes)?;
         if slot.insert(from, body).is_some() { Err(BadMessage::Duplicate) } else { Ok(()) }
     }

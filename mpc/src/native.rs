@@ -18,11 +18,13 @@ pub(crate) fn fault(abort: Abort, round: u8) -> Fault {
     let Abort::Failed { check, peer } = abort else { return Fault::Bug { what: "arguments of the ECDSA engine" } };
     let mismatch = Fault::Mismatch { round, what: Disagreement::Ecdsa(check) };
     let Some(culprit) = peer else { return mismatch };
+
     match check {
         Check::Encoding | Check::BaseOtPoint => Fault::Violation { culprit, round, what: BadMessage::Malformed },
         // A restart of the peer can cause these, and so can a failure in another session.
         Check::PairingRate | Check::PairingSetup | Check::PairingId | Check::PairingAlive => mismatch,
         Check::Echo | Check::DegenerateKey => mismatch,
+        // No honest peer fails these. The caller bans the culprit, except in key generation (section 11).
         Check::PolynomialCommitment
         | Check::ShareCommitment
         | Check::ShareOnPolynomial

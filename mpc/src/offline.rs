@@ -1,5 +1,5 @@
-//! The message-independent part of a signature: the two rounds of an ECDSA presignature, or FROST's round of nonce
-//! commitments.
+//! The message-independent part of a signature: the two rounds of an ECDSA presignature (section 8.4), or FROST's round
+//! of nonce commitments (section 9.3).
 
 pub(crate) mod ed25519;
 pub(crate) mod frost;
@@ -59,8 +59,8 @@ enum Round {
 }
 
 impl Offline {
-    /// Starts the protocol with the other members of `signers`. Returns the messages of round 1. The native ECDSA engine
-    /// needs pairings, and so runs only in a [`BatchOffline`](crate::BatchOffline).
+    /// Starts the protocol with the other members of `signers`. Returns the messages of round 1. The native ECDSA
+    /// engine needs pairings, and so runs only in a [`BatchOffline`](crate::BatchOffline).
     ///
     /// # Errors
     /// [`Misuse::NotASigner`] when the share's party is not in `signers`; [`Misuse::OtherKey`] when the set does not
@@ -89,6 +89,7 @@ impl Offline {
         if SignerSet::new(share.threshold(), &members).is_err() {
             return Err(Fault::caller(Misuse::OtherKey));
         }
+
         let ctx = |kind| PartyContext { kind, session, me, peers: signers.others(me).collect() };
         let (ctx, round, messages) = match share.secret() {
             Secret::Legacy(secret) if session.engine() == Some(EcdsaEngine::Legacy) => {
@@ -96,6 +97,7 @@ impl Offline {
                 let (round, messages) = legacy::offline::start(&ctx, secret)?;
                 (ctx, Round::LegacyCommitments(round), messages)
             }
+            // The native engine reads only the scalar of a legacy share (section 12.3).
             Secret::Legacy(secret) => {
                 let ctx = ctx(ProtocolKind::OfflineEcdsa);
                 let scalar = secret.scalar().ok_or(Fault::caller(Misuse::BadShare))?;
@@ -118,6 +120,7 @@ impl Offline {
                 (ctx, Round::TaprootCommitments(Box::new(round)), messages)
             }
         };
+
         let (machine, outgoing) = Machine::start(ctx, round, messages);
         Ok((Self { machine, signers: signers.clone(), key: share.public_key().to_vec(), me }, outgoing))
     }
@@ -125,8 +128,8 @@ impl Offline {
     /// Handles a message from `from`, as identified by the channel. `share` must be the one the session started with.
     /// No protocol draws from `_rng` after its first round. The parameter allows a replacement protocol to do so.
     ///
-    /// With the legacy ECDSA engine, a failure or crash in a check leaks information about stored secrets to the sender.
-    /// So before this call, the caller must durably record that a check is pending (S-3.16).
+    /// With the legacy ECDSA engine, a failure or crash in a check leaks information about stored secrets to the
+    /// sender. So before this call, the caller must durably record that a check is pending (S-3.16).
     ///
     /// # Errors
     /// [`Fault`]. All but [`Fault::Caller`] end the machine.
@@ -140,13 +143,16 @@ impl Offline {
         if share.party() != self.me || share.public_key() != self.key {
             return Err(Fault::caller(Misuse::OtherKey));
         }
+
         let Self { machine, signers, key, me } = self;
         machine.message(from, bytes, |ctx, round, bodies| {
             let (material, public) = match (round, share.secret()) {
+                // Round 1 of section 8.4 is complete. The engine checks the extensions before it answers with round 2.
                 (Round::EcdsaExtensions(state), _) => {
                     let (state, bodies) = native::step(&bodies, |received| state.multiply(received))?;
                     return Ok(Step::Next(Round::EcdsaProducts(state), bodies.into()));
                 }
+                // Round 2 is complete. The engine checks the products, and the openings if the request is fixed.
                 (Round::EcdsaProducts(state), _) => {
                     let commitments = state.commitments();
                     (native::step(&bodies, |received| state.finish(received))?.into(), commitments)
@@ -168,6 +174,9 @@ impl Offline {
                     return Err(Fault::Bug { what: "scheme of the share" });
                 }
             };
+
+            // Votes carry the binding, so signers that have received different commitments get no certificate, and
+            // compute no partial signature (section 10.2).
             let binding = binding(share.scheme(), ctx, signers, &public);
             let me = *me;
             let key = key.clone();
@@ -212,6 +221,7 @@ impl From<presign::Presignature> for Material {
     }
 }
 
+/// Starts round 1 of section 8.4.
 fn start_ecdsa<R: CryptoRng + ?Sized>(
     ctx: &PartyContext,
     share: &tally_ecdsa::Share,
@@ -222,13 +232,16 @@ fn start_ecdsa<R: CryptoRng + ?Sized>(
     let is_native = ctx.session.engine() == Some(EcdsaEngine::Native);
     let paired = paired.filter(|paired| is_native && paired.peers().eq(ctx.peers.iter().copied()));
     let paired = paired.ok_or(Fault::caller(Misuse::Engine))?;
+
     // Only the ID of a signing session covers a request, so only there may the nonce point be revealed immediately.
     let request = if ctx.session.protocol() == Protocol::Sign { Request::Fixed } else { Request::Later };
     let signer = Signer { session: ctx.session.digest(), me: ctx.me, share, public_key, paired, request };
+
     let (state, bodies) = presign::start(&signer, rng).map_err(|abort| native::fault(abort, 1))?;
     Ok((Round::EcdsaExtensions(state), bodies.into()))
 }
 
+/// The `binding` of sections 8.4 and 9.3. `public` is the signers' commitments, or R with the legacy engine.
 fn binding(scheme: Scheme, ctx: &PartyContext, signers: &SignerSet, public: &[u8]) -> Digest {
     TaggedHash::new("tally/v1/presignature")
         .number(u64::from(scheme.number()))

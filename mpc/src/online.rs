@@ -1,5 +1,5 @@
-//! The single online round: computing and combining partial signatures ("partials"). A partial contains everything that
-//! combining needs, so any node can combine stored partials after a crash.
+//! The single online round (sections 8.6 and 9.3): computing and combining partial signatures ("partials"). A partial
+//! contains everything that combining needs, so any node can combine stored partials after a crash.
 
 pub(crate) mod ecdsa;
 mod ed25519;
@@ -58,17 +58,24 @@ pub fn partial(
         return Err(Fault::caller(Misuse::OtherKey));
     }
     let task = SignTask::new(share.public().clone(), *chain_code, presignature.signers.clone(), input.clone())?;
+
+    // The schemes only borrow the material. This function owns the presignature and drops it on every path, so it
+    // cannot sign twice (invariant 6).
     let (bytes, cached) = on_wiped_stack(|| match (&presignature.material, share.secret()) {
         (Material::Ecdsa(material), Secret::Legacy(_) | Secret::Ecdsa(_)) => {
             ecdsa::partial(material, &task, &presignature.binding).map(|bytes| (bytes, Cached::Empty))
         }
         (Material::Ed25519(material), Secret::Ed25519(secret)) => ed25519::partial(material, secret, &task),
         (Material::Taproot(material), Secret::Taproot(secret)) => frost::partial(material, secret, &task),
+        // The peers' openings have not been checked, so this presignature must not sign (section 8.5).
         (Material::Hidden(_), _) => Err(Fault::caller(Misuse::MissingSigner)),
         (Material::Ecdsa(_) | Material::Ed25519(_) | Material::Taproot(_), _) => {
             Err(Fault::Bug { what: "scheme of the share" })
         }
     })?;
+
+    // This node trusts its own partial. With two signers, a failure to combine is therefore the peer's doing
+    // (section 8.6).
     let is_native =
         matches!(&presignature.material, Material::Ecdsa(material) if material.engine == EcdsaEngine::Native);
     let blames_peer = is_native && task.signers.len() == 2;
@@ -89,8 +96,8 @@ impl Combiner {
     /// Adds a partial from `from`, as identified by the channel. Returns the signature once all partials are present.
     ///
     /// # Errors
-    /// [`Fault`], as [`combine`]. With two signers, the native ECDSA engine also names the sender of an invalid partial.
-    /// A malformed or duplicate partial is rejected, and the others are kept.
+    /// [`Fault`], as [`combine`]. With two signers, the native ECDSA engine also names the sender of an invalid
+    /// partial. A malformed or duplicate partial is rejected, and the others are kept.
     pub fn add(&mut self, from: PartyIndex, bytes: &[u8]) -> Result<Option<Signature>, Fault> {
         if !self.task.signers.contains(from) {
             return Err(Fault::caller(Misuse::NotAMember(from)));
@@ -99,10 +106,12 @@ impl Combiner {
         if self.partials.contains_key(&from) {
             return Err(self.task.violation(from, BadMessage::Duplicate));
         }
+
         self.partials.insert(from, bytes.to_vec());
         if self.partials.len() < self.task.signers.len() {
             return Ok(None);
         }
+
         match self.task.combine(&self.partials, &self.cached) {
             Err(Fault::Mismatch { .. }) if self.blames_peer => Err(ecdsa::blame(&self.task, from, bytes)),
             combined => combined.map(Some),
@@ -171,7 +180,10 @@ impl SignTask {
         if key.scheme != Scheme::Ed25519 && input.message.len() != 32 {
             return Err(Fault::caller(Misuse::DigestLength));
         }
+
         let derived = derive_output(key.scheme, &key.public_key, &chain_code, &input.path, input.merkle_root)?;
+
+        // The `context` of sections 8.6 and 9.3.
         let context = TaggedHash::new("tally/v1/partial")
             .number(u64::from(key.scheme.number()))
             .field(&key.public_key)
@@ -181,6 +193,7 @@ impl SignTask {
             .field(&input.path.to_bytes())
             .field(input.entropy.as_bytes());
         let context = input.merkle_root.iter().fold(context, |hash, root| hash.field(root.as_bytes())).finish();
+
         Ok(Self { key, signers, input, derived, context })
     }
 
@@ -231,23 +244,30 @@ impl SignTask {
         crate::wire::decode(self.strip_header(from, bytes)?).ok_or(self.violation(from, BadMessage::Malformed))
     }
 
+    /// Combines the partials of exactly the signer set S. Returns only a signature that has passed [`verify`].
     fn combine(&self, partials: &BTreeMap<PartyIndex, Vec<u8>>, cached: &Cached) -> Result<Signature, Fault> {
         if !partials.keys().copied().eq(self.signers.iter()) {
             return Err(Fault::caller(Misuse::MissingSigner));
         }
+
         let is_valid =
             |signature: &Signature| verify(self.key.scheme, &self.derived.public_key, &self.input.message, signature);
+
+        // An Ed25519 signer first tries the sum of the shares. If that is invalid, the library finds the fault below.
         if let Cached::Ed25519(cached) = cached
             && let Some(signature) = cached.aggregate(partials).filter(is_valid)
         {
             return Ok(signature);
         }
+
         let signature = match (self.key.scheme, cached) {
             (Scheme::EcdsaSecp256k1, _) => ecdsa::combine(self, partials),
             (Scheme::Ed25519, _) => frost::combine::<Ed25519>(self, partials, None),
             (Scheme::Taproot, Cached::Taproot(cached)) => frost::combine(self, partials, Some(cached)),
             (Scheme::Taproot, _) => frost::combine::<Taproot>(self, partials, None),
         }?;
+
+        // A single ECDSA partial cannot be verified, so only this check finds a wrong `w` or `u`.
         if is_valid(&signature) { Ok(signature) } else { Err(self.mismatch(Disagreement::Signature)) }
     }
 }

@@ -31,7 +31,6 @@ pub type Opening = [u8; 32];
 pub struct Seed(Box<Zeroizing<Opening>>);
 
 impl Seed {
-    /// Generates a random seed.
     pub fn random<R: CryptoRng + ?Sized>(rng: &mut R) -> Self {
         let mut seed = Box::new(Zeroizing::new([0; 32]));
         rng.fill_bytes(seed.as_mut_slice());
@@ -75,16 +74,20 @@ impl Presigned {
         if presignatures.len() != seeds.len() {
             return Err(count_error);
         }
+
         let one = |(index, (mut presignature, seed)): (usize, (Presignature, Seed))| {
             let party_commitment = |party: PartyIndex| commitments.get(&party)?.get(index).copied();
             if party_commitment(presignature.me) != Some(seed.commitment(presignature.me)) {
                 return None;
             }
+
+            // Votes carry the binding, so they also fix every signer's seed (section 8.5).
             let commitments: Vec<_> = presignature.signers.iter().map(party_commitment).collect::<Option<_>>()?;
             let binding = TaggedHash::new("tally/v1/presigned").field(&presignature.binding.0);
             presignature.binding = commitments.iter().fold(binding, |hash, one| hash.field(&one.0)).finish();
             Some(Self { presignature, scheme, seed, commitments })
         };
+
         presignatures.into_iter().zip(seeds).enumerate().map(one).collect::<Option<_>>().ok_or(count_error)
     }
 
@@ -125,6 +128,8 @@ impl Presigned {
         seeds: &BTreeMap<PartyIndex, Opening>,
         nonce_openings: &BTreeMap<PartyIndex, Vec<u8>>,
     ) -> Result<Presignatures, Fault> {
+        // All seeds are checked before any nonce opening (section 8.5). A wrong seed only names its sender, whereas a
+        // wrong nonce point bans the sender and destroys the pairing.
         let Self { presignature, commitments, .. } = &self;
         let round = online::round(self.scheme);
         let mut entropy = TaggedHash::new("tally/v1/openings");
@@ -137,10 +142,12 @@ impl Presigned {
         }
         let presignature = self.presignature;
         let seeds = Some(entropy.finish());
+
         let nonce_opening = |party| (party, nonce_openings.get(&party).map(Vec::as_slice).unwrap_or_default());
         let received: BTreeMap<_, _> = presignature.signers.others(presignature.me).map(nonce_opening).collect();
         let unexpected = received.iter().find(|(_, opening)| !opening.is_empty());
         let material = match (presignature.material, unexpected) {
+            // The engine gives access to `u_i` and `v_i` only when every peer's opening has passed (invariant 6).
             (Material::Hidden(hidden), _) => {
                 let shares = hidden.open(&received).map_err(|abort| native::fault(abort, round))?;
                 Material::Ecdsa(ecdsa::Material { shares, engine: EcdsaEngine::Native, seeds })
@@ -151,6 +158,7 @@ impl Presigned {
             (Material::Ecdsa(material), None) => Material::Ecdsa(ecdsa::Material { seeds, ..material }),
             (frost @ (Material::Ed25519(_) | Material::Taproot(_)), None) => frost,
         };
+
         Ok(Presignatures(vec![Presignature { material, ..presignature }]))
     }
 }

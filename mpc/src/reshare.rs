@@ -69,6 +69,7 @@ impl Reshare {
         session: SessionId,
         rng: &mut R,
     ) -> Result<(Option<Self>, Vec<Outgoing>), Fault> {
+        // The weighted shares add up to the key only if at least t distinct old holders deal.
         let old_indices: BTreeSet<_> =
             plan.dealers.values().filter(|party| plan.from.node(**party).is_some()).collect();
         if old_indices.len() != plan.dealers.len() || old_indices.len() < usize::from(plan.from.threshold.t()) {
@@ -79,6 +80,7 @@ impl Reshare {
         {
             return Err(Fault::caller(Misuse::OtherKey));
         }
+
         let is_holder = me.get() <= plan.to.n();
         let mut dealings = match (share, plan.from.scheme) {
             (None, _) if !is_holder => return Ok((None, Vec::new())),
@@ -88,14 +90,17 @@ impl Reshare {
                 on_wiped_stack(|| dealing::deal::<Taproot, R>(&plan, share, rng))?
             }
         };
+
         let kind = match (plan.from.scheme, session.engine()) {
             (Scheme::EcdsaSecp256k1, Some(EcdsaEngine::Native)) => ProtocolKind::ReshareEcdsa,
             (Scheme::EcdsaSecp256k1, _) => ProtocolKind::ReshareLegacy,
             (Scheme::Ed25519 | Scheme::Taproot, _) => ProtocolKind::ReshareFrost,
         };
         let ctx = PartyContext { kind, session, me, peers: plan.to.parties().filter(|party| *party != me).collect() };
+        // A holder that does not deal sends `None` to each peer.
         let messages = Messages::per_receiver(ctx.peers.iter().copied(), |to| Ok(dealings.remove(&to)))?;
         let (machine, outgoing) = Machine::start(ctx, Round::Dealings { own_dealing: dealings.remove(&me) }, messages);
+
         let departing_dealers = plan.dealers.keys().copied().filter(|dealer| dealer.get() > plan.to.n()).collect();
         Ok((is_holder.then(|| Self { plan, machine: machine.with_send_only(departing_dealers) }), outgoing))
     }
@@ -165,9 +170,11 @@ fn frost_share<C: Suite>(
     bodies: &RoundMessages,
 ) -> Result<KeygenOutput, Fault> {
     let NewShare { share, public, commitments } = dealing::receive::<C>(plan, ctx, own_dealing, bodies)?;
+
     let share = read_secret::<C>(share.expose())?;
     let key = *frost::public_keys::<C>(&public)?.verifying_key();
     let package = KeyPackage::new(frost::identifier(ctx.me)?, *share, (*share).into(), key, u16::from(plan.to.t()));
+
     let share = KeyShare::new(ctx.me, public, C::wrap_secret(package))?;
     Ok(output(ctx, &[commitments], share, plan.from.chain_code))
 }

@@ -38,15 +38,11 @@ impl Protocol {
 /// Everything that a session is bound to. Each node fills it in from what it knows itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionContext {
-    /// The protocol that the session runs.
     pub protocol: Protocol,
-    /// The key's scheme.
     pub scheme: Scheme,
     /// The engine that this node's own bundle selects. It matters only for ECDSA.
     pub engine: EcdsaEngine,
-    /// The cluster.
     pub cluster: ClusterId,
-    /// The key.
     pub key: KeyName,
     /// Generation of the key's shares.
     pub epoch: Epoch,
@@ -54,13 +50,10 @@ pub struct SessionContext {
     pub threshold: Threshold,
     /// The participants in index order: all n for key generation, the signer set S for signing.
     pub parties: Vec<(PartyIndex, NodeName)>,
-    /// The tenant that owns the request.
     pub tenant: Tenant,
-    /// The request.
     pub request: RequestId,
-    /// The attempt number of the request.
     pub attempt: Attempt,
-    /// Key generation: digest of the intent. Signing: the digest to sign.
+    /// Key generation: digest of the intent. Signing: the voted digest. Section 4.4 lists all cases.
     pub digest: Digest,
     /// Derivation path of the signing key; the root for key generation.
     pub path: DerivationPath,
@@ -71,7 +64,7 @@ pub struct SessionContext {
 }
 
 impl SessionContext {
-    /// Hashes all fields into the session ID.
+    /// Hashes all fields into the session ID, in the order of the table in section 4.1.
     pub fn id(&self) -> SessionId {
         let mut hash = TaggedHash::new("tally/v1/session")
             .number(PROTOCOL_VERSION)
@@ -86,6 +79,7 @@ impl SessionContext {
         for (index, node) in &self.parties {
             hash = hash.number(u64::from(index.get())).field(node.as_str().as_bytes());
         }
+
         hash = hash
             .field(self.tenant.as_str().as_bytes())
             .field(&self.request.0)
@@ -97,11 +91,13 @@ impl SessionContext {
         for (index, nonce) in &self.nonces {
             hash = hash.number(u64::from(index.get())).field(nonce);
         }
+
         let engine = self.engine.for_scheme(self.scheme);
         // The legacy engine adds no field, because it must get the same ID as in releases that know no other engine.
         if engine == Some(EcdsaEngine::Native) {
             hash = hash.field(EcdsaEngine::Native.as_str().as_bytes());
         }
+
         SessionId { digest: hash.finish(), protocol: self.protocol, engine, sends_order_proofs: false }
     }
 }
@@ -121,8 +117,9 @@ impl SessionId {
         self.digest
     }
 
-    /// From edition 4, an Ed25519 signer proves the order of its commitments, which saves each peer two multiplications.
-    /// A receiver accepts both forms, so the parties need not agree on the edition, and the hash does not cover it.
+    /// From edition 4, an Ed25519 signer proves the order of its commitments, which saves each peer two
+    /// multiplications. A receiver accepts both forms, so the parties need not agree on the edition, and the hash does
+    /// not cover it.
     #[must_use]
     pub fn under(self, edition: Edition) -> Self {
         Self { sends_order_proofs: edition.has(EditionRule::OrderProofs), ..self }

@@ -87,7 +87,6 @@ impl KeyPublic {
         }
     }
 
-    /// A party's public share.
     pub(crate) fn public_share(&self, party: PartyIndex) -> Option<&[u8]> {
         self.public_shares.get(usize::from(party.get()) - 1).map(Vec::as_slice)
     }
@@ -100,12 +99,10 @@ impl KeyShare {
         if share.is_consistent() { Ok(share) } else { Err(Fault::caller(Misuse::BadShare)) }
     }
 
-    /// The party that holds the share.
     pub fn party(&self) -> PartyIndex {
         self.me
     }
 
-    /// The key's scheme.
     pub fn scheme(&self) -> Scheme {
         self.public.scheme
     }
@@ -115,7 +112,6 @@ impl KeyShare {
         self.public.threshold
     }
 
-    /// The key's public key.
     pub fn public_key(&self) -> &[u8] {
         &self.public.public_key
     }
@@ -130,13 +126,14 @@ impl KeyShare {
             // These shares have no chain code. It is stored only in the record, which all holders have signed.
             Secret::Ecdsa(_) | Secret::Ed25519(_) | Secret::Taproot(_) => true,
         };
+
         self.me == me
             && self.public == KeyPublic::from_record(record)
             && chain_code
             && on_wiped_stack(|| self.is_consistent())
     }
 
-    /// Serializes the share for encryption: version, scheme, public part, secret part.
+    /// Serializes the share for encryption: version, scheme, public part, secret part (section 12.3).
     ///
     /// # Errors
     /// [`Fault::Bug`] when the library cannot encode its own data.
@@ -148,6 +145,7 @@ impl KeyShare {
             public_key: self.public.public_key.clone(),
             public_shares: self.public.public_shares.clone(),
         };
+
         let scheme = self.public.scheme.number();
         let mut bytes = match &self.secret {
             Secret::Legacy(share) => wire::encode(&(VERSION, scheme, &stored, share.stored())),
@@ -155,6 +153,7 @@ impl KeyShare {
             Secret::Ed25519(share) => wire::encode(&(VERSION, scheme, &stored, share.package())),
             Secret::Taproot(share) => wire::encode(&(VERSION, scheme, &stored, share.package())),
         }?;
+
         Ok(SecretBytes::new(std::mem::take(&mut *bytes)))
     }
 
@@ -170,6 +169,7 @@ impl KeyShare {
         let bad_share = Fault::caller(Misuse::BadShare);
         let [version, scheme, ..] = bytes.expose() else { return Err(bad_share) };
         let scheme = Scheme::from_number(u32::from(*scheme)).ok_or(bad_share)?;
+
         let (stored, secret) = match (*version, scheme) {
             (VERSION, Scheme::EcdsaSecp256k1) => read(bytes, |party| Some(Secret::Legacy(legacy::Share::new(party)))),
             (VERSION, Scheme::Ed25519) => read(bytes, |package| Some(Ed25519::wrap_secret(package))),
@@ -180,6 +180,7 @@ impl KeyShare {
             _ => None,
         }
         .ok_or(bad_share)?;
+
         let threshold = Threshold::new(u32::from(stored.t), u32::from(stored.n)).map_err(|_| bad_share)?;
         let StoredPublic { me, public_key, public_shares, .. } = stored;
         Self::new(me, KeyPublic { scheme, threshold, public_key, public_shares }, secret)
@@ -198,12 +199,14 @@ impl KeyShare {
         if self.me.get() > threshold.n() || public_shares.len() != usize::from(threshold.n()) {
             return false;
         }
+
         let secret_matches = match &self.secret {
             Secret::Legacy(share) => share.is_complete(self.me, *threshold, public_key),
             Secret::Ecdsa(_) => true,
             Secret::Ed25519(share) => package_matches(share.package(), self.me, *threshold, public_key),
             Secret::Taproot(share) => package_matches(share.package(), self.me, *threshold, public_key),
         };
+
         secret_matches && self.own_public_share().as_deref() == self.public.public_share(self.me)
     }
 

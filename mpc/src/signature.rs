@@ -65,6 +65,7 @@ fn verify_ecdsa(public_key: &[u8], digest: &[u8], bytes: &[u8; 64], recovery_id:
     let signature = RecoverableSignature::from_compact(bytes, id).ok()?;
     let mut low_s = signature.to_standard();
     low_s.normalize_s();
+
     // Recovery solves the verification equation sR = zG + rQ for Q (SEC 1, 4.1.6). If Q is the key, the signature is
     // valid. Only the compressed encoding of a valid key can equal that of Q.
     let recovered = signature.recover(Message::from_digest(digest.try_into().ok()?)).ok()?;

@@ -1,5 +1,5 @@
-//! The form of messages between parties: version, round, a 32-byte binding, then the body. The binding is a hash of the
-//! session, protocol, round, sender and receiver. All protocols use this format.
+//! The form of messages between parties (section 4.2): version, round, a 32-byte binding, then the body. The binding is
+//! a hash of the session, protocol, round, sender and receiver. All protocols use this format.
 
 use crate::fault::{BadMessage, Fault};
 use crate::session::SessionId;
@@ -58,6 +58,7 @@ impl ProtocolKind {
         }
     }
 
+    /// The `kind` of section 4.2.
     fn number(self) -> u64 {
         match self {
             Self::KeygenLegacy => 1,
@@ -109,6 +110,7 @@ pub(crate) fn read_round(kind: ProtocolKind, bytes: &[u8]) -> Result<u8, BadMess
     if bytes.len() > kind.message_max_bytes() {
         return Err(BadMessage::Oversized);
     }
+
     match bytes {
         [VERSION, round, ..] if bytes.len() >= HEADER_BYTES => Ok(*round),
         [VERSION, ..] | [] => Err(BadMessage::Malformed),
@@ -136,6 +138,7 @@ pub(crate) fn encode<T: Serialize + ?Sized>(value: &T) -> Result<Zeroizing<Vec<u
     let bug = |_| Fault::Bug { what: "encoding" };
     let size = postcard::ser_flavors::Size::default();
     let size = postcard::serialize_with_flavor::<T, _, usize>(value, size).map_err(bug)?;
+
     let mut bytes = Zeroizing::new(vec![0; size]);
     postcard::to_slice(value, &mut bytes).map_err(bug)?;
     Ok(bytes)
@@ -144,6 +147,7 @@ pub(crate) fn encode<T: Serialize + ?Sized>(value: &T) -> Result<Zeroizing<Vec<u
 /// Decodes the one canonical encoding of a value: no trailing bytes, no longer form of a number or point (S-3.21).
 pub(crate) fn decode<'a, T: Serialize + Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> {
     let (value, rest) = postcard::take_from_bytes::<T>(bytes).ok()?;
+
     // A re-encoding that does not fit is longer than the input, so it cannot be equal.
     let mut buffer = Zeroizing::new(vec![0; bytes.len()]);
     let canonical = postcard::to_slice(&value, &mut buffer).ok()?;

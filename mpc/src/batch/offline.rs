@@ -56,9 +56,11 @@ impl BatchOffline {
         if !(1..=PRESIGNATURES_MAX).contains(&count) {
             return Err(Fault::caller(Misuse::Count));
         }
+
         let (machines, completed, early_messages) = Default::default();
         let setups = handshake.as_ref().map(|handshake| pairing::setups(handshake, session, share.party(), rng));
         let mut outgoing = setups.transpose()?.unwrap_or_default();
+
         let signers = signers.clone();
         let mut this =
             Self { session, signers, count, group: 0, handshake, paired: None, machines, completed, early_messages };
@@ -81,11 +83,13 @@ impl BatchOffline {
         if from == share.party() || !self.signers.contains(from) {
             return Err(Fault::caller(Misuse::NotAMember(from)));
         }
+
         match self.advance(share, from, bytes, rng) {
             Ok(outgoing) if self.completed.len() < self.count => Ok(Progress::Wait(outgoing)),
             Ok(outgoing) => Ok(Progress::Done(outgoing, Presignatures(std::mem::take(&mut self.completed)))),
             Err(fault @ Fault::Caller { .. }) => Err(fault),
             Err(fault) => {
+                // Even the finished presignatures are wiped, because a fault ends the whole session (section 11).
                 (self.handshake, self.paired, self.machines, self.completed, self.early_messages) = Default::default();
                 Err(fault)
             }
@@ -116,11 +120,13 @@ impl BatchOffline {
             self.handshake = None;
             self.paired = Some(paired);
         }
+
         self.start_group(share, rng)
     }
 
     /// Starts the machines of the current group, and gives them the messages that have arrived early.
     fn start_group<R: CryptoRng + ?Sized>(&mut self, share: &KeyShare, rng: &mut R) -> Result<Vec<Outgoing>, Fault> {
+        // Each presignature has its own session ID, and therefore its own OT extension and frames (section 4.3).
         let size = if share.scheme() == Scheme::EcdsaSecp256k1 { ECDSA_GROUP } else { FROST_GROUP };
         let session = |index| if self.count == 1 { self.session } else { self.session.for_presignature(index) };
         let indices = (self.completed.len()..self.count).take(size);
@@ -129,6 +135,7 @@ impl BatchOffline {
         let (machines, outgoing) = started.collect::<Result<_, _>>()?;
         self.machines = machines;
         let mut outgoing = self.merge(outgoing)?;
+
         for (from, bytes) in std::mem::take(&mut self.early_messages) {
             outgoing.extend(self.advance(share, from, &bytes, rng)?);
         }
@@ -143,6 +150,7 @@ impl BatchOffline {
         bytes: &[u8],
         rng: &mut R,
     ) -> Result<Vec<Outgoing>, Fault> {
+        // A peer that already has all its pairings can send round 1 while this node still waits for a setup.
         if let Some(handshake) = &mut self.handshake {
             match pairing::setup_frame(bytes) {
                 Some(frame) => pairing::receive(handshake, self.session, (from, share.party()), frame)?,
@@ -150,9 +158,11 @@ impl BatchOffline {
             }
             return self.start_if_paired(share, rng);
         }
+
         let round = self.machines.first().ok_or(Fault::caller(Misuse::Ended))?.round();
         let parts = self.accept(from, bytes).map_err(|what| Fault::Violation { culprit: from, round, what })?;
         let Some(parts) = parts else { return Ok(Vec::new()) };
+
         let group_end = self.completed.len() + self.machines.len();
         let mut per_machine = Vec::new();
         for (machine, part) in self.machines.iter_mut().zip(parts) {
@@ -165,6 +175,7 @@ impl BatchOffline {
             });
         }
         let mut outgoing = self.merge(per_machine)?;
+
         if self.completed.len() == self.count {
             self.machines.clear();
         } else if self.completed.len() == group_end {
@@ -180,15 +191,19 @@ impl BatchOffline {
         if self.count == 1 {
             return Ok(Some(vec![bytes]));
         }
+
         if bytes.len() > MESSAGE_MAX_BYTES {
             return Err(BadMessage::Oversized);
         }
         let (group, rest) = bytes.split_first().ok_or(BadMessage::Malformed)?;
+
         if *group == self.group {
             let parts = split(rest, self.machines.len()).ok_or(BadMessage::Malformed)?;
             // Parts of different rounds would bring the machines out of step.
             return if wire::same_round(&parts) { Ok(Some(parts)) } else { Err(BadMessage::OutOfTurn) };
         }
+
+        // Only the next group can be early, and only if the batch has one.
         if *group != self.group.wrapping_add(1) || self.completed.len() + self.machines.len() == self.count {
             return Err(BadMessage::OutOfTurn);
         }
@@ -208,6 +223,7 @@ impl BatchOffline {
         if self.count == 1 {
             return Ok(per_machine.into_iter().flatten().collect());
         }
+
         let receivers = per_machine.first().into_iter().flatten();
         let mut merged: Vec<_> = receivers.map(|first| Outgoing { to: first.to, bytes: vec![self.group] }).collect();
         for parts in per_machine {
@@ -218,6 +234,7 @@ impl BatchOffline {
                 append(&mut message.bytes, &Zeroizing::new(part.bytes))?;
             }
         }
+
         Ok(merged)
     }
 }

@@ -24,6 +24,7 @@ pub(super) fn setups<R: CryptoRng + ?Sized>(
     rng: &mut R,
 ) -> Result<Vec<Outgoing>, Fault> {
     let bodies = handshake.setups(rng).map_err(|abort| native::fault(abort, ROUND))?;
+
     let ctx = PartyContext { kind: ProtocolKind::Pairing, session, me, peers: bodies.keys().copied().collect() };
     let mark =
         |Outgoing { to, bytes }| Outgoing { to, bytes: [&[SETUP], &zeroize::Zeroizing::new(bytes)[..]].concat() };
@@ -46,6 +47,7 @@ pub(super) fn receive(
     let body = wire::read_round(address.kind, frame)
         .and_then(|round| if round == ROUND { wire::unframe(&address, frame) } else { Err(BadMessage::OutOfTurn) })
         .map_err(|what| Fault::Violation { culprit: from, round: ROUND, what })?;
+
     handshake.receive_setup(from, &body).map_err(|abort| native::fault(abort, ROUND))
 }
 

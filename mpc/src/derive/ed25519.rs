@@ -1,6 +1,6 @@
-//! Ed25519 child derivation, modelled on BIP-32. Each step hashes the parent's 32 bytes and the index under the chain
-//! code. The left half is read as an RFC 8032 scalar, reduced, and added to the key. No standard applies: SLIP-10 and
-//! BIP32-Ed25519 start from a seed, which no node has.
+//! Ed25519 child derivation (section 7.3), modelled on BIP-32. Each step hashes the parent's 32 bytes and the index
+//! under the chain code. The left half is read as an RFC 8032 scalar, reduced, and added to the key. No standard
+//! applies: SLIP-10 and BIP32-Ed25519 start from a seed, which no node has.
 
 use super::hmac_step;
 use crate::ed25519::Point;
@@ -15,6 +15,7 @@ pub(super) fn child(
     path: &DerivationPath,
 ) -> Result<(Vec<u8>, [u8; 32], Digest), Fault> {
     let root = Point::read(public_key).ok_or(Fault::caller(Misuse::BadPublicKey))?;
+
     let mut key = public_key.to_vec();
     let mut tweak = Scalar::ZERO;
     let mut current_chain_code = *chain_code;
@@ -24,5 +25,6 @@ pub(super) fn child(
         key = root.tweaked(&tweak).ok_or(Fault::caller(Misuse::NoSuchChild))?.to_vec();
         current_chain_code = next_chain_code;
     }
+
     Ok((key, tweak.to_bytes(), current_chain_code))
 }

@@ -1,4 +1,4 @@
-//! BIP-32 over secp256k1, and the output keys of BIP-341.
+//! BIP-32 over secp256k1 (section 7.1), and the output keys of BIP-341 (section 7.2).
 
 use super::hmac_step;
 use crate::fault::{Fault, Misuse};
@@ -16,6 +16,7 @@ pub(super) fn child(
     path: &DerivationPath,
 ) -> Result<(PublicKey, [u8; 32], Digest), Fault> {
     let root = parse(public_key)?;
+
     let mut key = root;
     let mut tweak = Scalar::ZERO;
     let mut current_chain_code = *chain_code;
@@ -27,6 +28,7 @@ pub(super) fn child(
         key = add_tweak(&root, &tweak)?;
         current_chain_code = next_chain_code;
     }
+
     Ok((key, tweak.to_repr().into(), current_chain_code))
 }
 
@@ -53,9 +55,11 @@ pub fn output_key(internal: &[u8; 32], merkle_root: Option<&Digest>) -> Result<[
     let even_y_point = Option::<AffinePoint>::from(AffinePoint::decompact(&FieldBytes::from(*internal)));
     let even_y_point =
         even_y_point.and_then(|point| PublicKey::from_affine(point).ok()).ok_or(Fault::caller(Misuse::BadPublicKey))?;
+
     let tag = Sha256::digest("TapTweak");
     let hash = Sha256::new().chain_update(tag).chain_update(tag).chain_update(internal);
     let hash = merkle_root.into_iter().fold(hash, |hash, root| hash.chain_update(root.as_bytes())).finalize();
+
     Ok(x_only(&add_tweak(&even_y_point, &canonical_scalar(hash.into())?)?))
 }
 

@@ -2,7 +2,7 @@
 //! that was broadcast, because the protocol is insecure without a real broadcast channel.
 //!
 //! Round 1: commitment to the polynomial with a proof of knowledge, and entropy for the chain code. Every receiver gets
-//! the same message. Round 2: echo of round 1, and the receiver's secret share.
+//! the same message. Round 2: echo of round 1, and the receiver's secret share. Section 9.2 defines both.
 
 use super::{KeygenOutput, echo, output};
 use crate::fault::{BadMessage, Disagreement, Fault};
@@ -48,6 +48,7 @@ struct Share<C: Suite> {
     package: round2::Package<C>,
 }
 
+/// Round 1: draws `chain_i` and the polynomial `f_i`, and sends `A_i`, the proof and `chain_i` to every peer.
 pub(super) fn start<C: Suite, R: CryptoRng + ?Sized>(
     ctx: &PartyContext,
     threshold: Threshold,
@@ -55,16 +56,19 @@ pub(super) fn start<C: Suite, R: CryptoRng + ?Sized>(
 ) -> Result<(Commitments<C>, Messages), Fault> {
     let t = u16::from(threshold.t());
     let n = u16::from(threshold.n());
+
     let mut entropy = [0; 32];
     rng.fill_bytes(&mut entropy);
     let (secret, package) = dkg::part1(frost::identifier(ctx.me)?, n, t, RngCompat(rng))
         .map_err(|e| frost::classify_error(&e, 1, Disagreement::PublicKey))?;
+
     let own_commitment = Commitment { package, entropy };
     let messages = Messages::per_receiver(ctx.peers.iter().copied(), |_| Ok(&own_commitment))?;
     Ok((Commitments { threshold, secret, own_commitment }, messages))
 }
 
 impl<C: Suite> Commitments<C> {
+    /// Round 2: checks the peers' polynomials and proofs, and sends the echo and `f_i(j)` to each peer j.
     pub(super) fn step(self, ctx: &PartyContext, bodies: &RoundMessages) -> Result<(Shares<C>, Messages), Fault> {
         let t = usize::from(self.threshold.t());
         let received = bodies.decode(|_, c: &Commitment<C>| {
@@ -72,16 +76,21 @@ impl<C: Suite> Commitments<C> {
             let coefficient_count = c.package.commitment().serialize().map_err(|_| BadMessage::Malformed)?.len();
             if coefficient_count == t { Ok(()) } else { Err(BadMessage::Malformed) }
         })?;
+
         let own_bytes = wire::encode(&self.own_commitment)?;
         let by_party: BTreeMap<_, _> = bodies.raw().chain([(ctx.me, own_bytes.as_slice())]).collect();
         let echo = echo(ctx, 1, by_party);
         let chain_code = chain_code(ctx, &received, &self.own_commitment);
+
+        // The library verifies every proof (check `Proof`) before it returns any `f_i(j)`. The proof keeps the last
+        // sender from cancelling the others' parts of the key (U7 in section 13.2).
         let packages: BTreeMap<_, _> = received
             .into_iter()
             .map(|(from, c)| Ok((frost::identifier(from)?, c.package)))
             .collect::<Result<_, Fault>>()?;
         let (secret, outgoing) =
             dkg::part2(self.secret, &packages).map_err(|e| frost::classify_error(&e, 1, Disagreement::PublicKey))?;
+
         let messages = Messages::per_receiver(ctx.peers.iter().copied(), |to| {
             let package = outgoing.get(&frost::identifier(to)?).ok_or(Fault::Bug { what: "no package for a peer" })?;
             Ok(Share { echo: echo.0, package: package.clone() })
@@ -91,17 +100,22 @@ impl<C: Suite> Commitments<C> {
 }
 
 impl<C: Suite> Shares<C> {
+    /// The result: checks the echoes and each `f_j(i)`, and adds up the share.
     pub(super) fn finish(self, ctx: &PartyContext, bodies: &RoundMessages) -> Result<KeygenOutput, Fault> {
+        // The echoes come first. A party that has sent two versions of round 1 leaves the others with different keys.
         let received = bodies.decode(|_, _: &Share<C>| Ok(()))?;
         if received.values().any(|share| share.echo != self.echo.0) {
             return Err(Fault::Mismatch { round: 2, what: Disagreement::Broadcast });
         }
+
+        // The library checks each `f_j(i)` against `A_j` (check `SecretShare`). For Taproot, it then tweaks the key.
         let shares: BTreeMap<_, _> = received
             .into_iter()
             .map(|(from, share)| Ok((frost::identifier(from)?, share.package)))
             .collect::<Result<_, Fault>>()?;
         let mismatch = |e| frost::classify_error(&e, 2, Disagreement::PublicKey);
         let (key, group) = dkg::part3(&self.secret, &self.packages, &shares).map_err(mismatch)?;
+
         let public_share = |party: PartyIndex| {
             let share = group.verifying_shares().get(&frost::identifier(party)?);
             share.ok_or(Fault::Bug { what: "no public share of a party" })?.serialize().map_err(mismatch)
@@ -112,6 +126,7 @@ impl<C: Suite> Shares<C> {
             public_key: group.verifying_key().serialize().map_err(mismatch)?,
             public_shares: self.threshold.parties().map(public_share).collect::<Result<_, _>>()?,
         };
+
         let share = KeyShare::new(ctx.me, public, C::wrap_secret(key))?;
         Ok(output(ctx, &[self.echo], share, self.chain_code))
     }

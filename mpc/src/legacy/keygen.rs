@@ -119,6 +119,7 @@ pub(crate) fn start(ctx: &PartyContext, threshold: Threshold) -> Result<(Fragmen
         let scalar = fragments.get(usize::from(to.get()) - 1).ok_or(Fault::Bug { what: "no fragment for a party" })?;
         Ok(Zeroizing::new(<[u8; 32]>::from(scalar.to_repr())))
     };
+
     let messages = Messages::per_receiver(ctx.peers.iter().copied(), |to| Ok(*fragment(to)?))?;
     Ok((Fragments { threshold, own_fragment: fragment(ctx.me)?, session }, messages))
 }
@@ -141,6 +142,7 @@ impl Commitments {
     ) -> Result<(Self, Messages), Fault> {
         let (proof, zero, chain_code) =
             session.phase2(fragments).map_err(|abort| legacy::classify_abort(&abort, ctx.me, 1))?;
+
         let all = BroadcastCommitments { proof: proof.commitment, chain_code: chain_code.cc_commitment };
         let messages = Messages::per_receiver(ctx.peers.iter().copied(), |to| {
             let zero = zero.iter().find(|z| z.parties.receiver.as_u8() == to.get());
@@ -151,11 +153,13 @@ impl Commitments {
 
     pub(crate) fn step(mut self, ctx: &PartyContext, bodies: &RoundMessages) -> Result<(Reveals, Messages), Fault> {
         let received = bodies.decode(|from, c: &Commitment| legacy::check_parties(&c.zero.parties, from, ctx.me))?;
+
         let own_broadcast =
             BroadcastCommitments { proof: self.proof.commitment, chain_code: self.chain_code.cc_commitment };
         let commitments_by_party: BTreeMap<_, _> =
             received.iter().map(|(p, c)| (*p, c.all)).chain([(ctx.me, own_broadcast)]).collect();
         let echo = echo_hash(ctx, 2, &commitments_by_party)?;
+
         let (zero, mul, chain_code) =
             self.session.phase3().map_err(|abort| legacy::classify_abort(&abort, ctx.me, 2))?;
         let messages = Messages::per_receiver(ctx.peers.iter().copied(), |to| {
@@ -171,6 +175,7 @@ impl Commitments {
                 mul: mul.clone(),
             })
         })?;
+
         let zero = received.into_values().map(|c| c.zero).collect();
         let Self { threshold, session, proof, .. } = self;
         Ok((
@@ -196,12 +201,16 @@ impl Reveals {
         existing: Option<&ExistingKey>,
     ) -> Result<KeygenOutput, Fault> {
         let received = bodies.decode(|from, reveal: &Reveal| reveal.check(from, ctx.me))?;
+
         // Check the echo before anything that could fail for another reason. An equivocating party must not make honest
         // parties blame each other.
         if received.values().any(|reveal| reveal.echo != self.echo.0) {
             return Err(Fault::Mismatch { round: 3, what: Disagreement::Broadcast });
         }
+
         let reveals_hash = self.hash_reveals(ctx, &received)?;
+
+        // The library takes the commitments of round 2 and the values of round 3 in its own types, including ours.
         let mut commitments_by_party = BTreeMap::new();
         let mut chain_code_openings = BTreeMap::new();
         for (party, c) in &self.commitments_by_party {
@@ -210,6 +219,7 @@ impl Reveals {
                 .insert(sender_index, BroadcastDerivationPhase2to4 { sender_index, cc_commitment: c.chain_code });
         }
         chain_code_openings.insert(legacy::library_index(ctx.me)?, self.own_chain_code);
+
         let mut proofs = vec![self.proof];
         let mut zero = Vec::new();
         let mut mul = Vec::new();
@@ -225,6 +235,8 @@ impl Reveals {
             zero.push(reveal.zero);
             mul.push(reveal.mul);
         }
+
+        // The library checks that each commitment opens, and verifies the proofs.
         let (mut party, group) = self
             .session
             .phase4(
@@ -237,6 +249,7 @@ impl Reveals {
                 |_| String::new(),
             )
             .map_err(|abort| legacy::classify_abort(&abort, ctx.me, 3))?;
+
         let public_share = |p| group.verifying_share(legacy::library_index(p)?).map_or_else(no_share, point_bytes);
         let public = KeyPublic {
             scheme: Scheme::EcdsaSecp256k1,
@@ -244,6 +257,8 @@ impl Reveals {
             public_key: point_bytes(&party.pk)?,
             public_shares: self.threshold.parties().map(public_share).collect::<Result<_, _>>()?,
         };
+
+        // A reshare must end with the public shares that the dealers committed to, and keeps the key's chain code.
         let mut broadcasts = vec![self.echo, reveals_hash];
         if let Some(existing) = existing {
             if public != existing.public {
@@ -252,6 +267,7 @@ impl Reveals {
             party.derivation_data.chain_code = existing.chain_code.0;
             broadcasts.push(existing.commitments);
         }
+
         let chain_code = Digest(*party.chain_code());
         let share = KeyShare::new(ctx.me, public, Secret::Legacy(legacy::Share::new(party)))?;
         Ok(output(ctx, &broadcasts, share, chain_code))
@@ -272,6 +288,7 @@ impl Reveal {
     fn check(&self, from: PartyIndex, me: PartyIndex) -> Result<(), BadMessage> {
         legacy::check_parties(&self.zero.parties, from, me)?;
         legacy::check_parties(&self.mul.parties, from, me)?;
+
         let salts = [&self.chain_code_salt, &self.zero.salt];
         let well_formed = is_well_formed(&self.proof)
             && is_well_formed(&self.mul.dlog_proof)

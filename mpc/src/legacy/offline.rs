@@ -56,6 +56,7 @@ pub(crate) fn start(
     };
     let (unique, peer_state, transmit) =
         party.sign_phase1(&data).map_err(|abort| legacy::classify_abort(&abort, ctx.me, 1))?;
+
     let messages = Messages::per_receiver(ctx.peers.iter().copied(), |to| {
         let message = transmit.iter().find(|m| m.parties.receiver.as_u8() == to.get());
         message.ok_or(Fault::Bug { what: "no message for a peer" })
@@ -76,9 +77,11 @@ impl Commitments {
             if well_formed { Ok(()) } else { Err(BadMessage::Malformed) }
         })?;
         let received: Vec<_> = received.into_values().collect();
+
         let (unique, peer_state, transmit) = run_check(ctx.me, &ctx.peers, 1, || {
             party.sign_phase2(&self.data, self.unique, self.peer_state, &received)
         })?;
+
         let messages = Messages::per_receiver(ctx.peers.iter().copied(), |to| {
             let message = transmit.iter().find(|m| m.parties.receiver.as_u8() == to.get());
             message.ok_or(Fault::Bug { what: "no message for a peer" })
@@ -96,16 +99,20 @@ impl Products {
     ) -> Result<(Material, Vec<u8>), Fault> {
         let received = bodies.decode(|from, m: &TransmitPhase2to3<Secp256k1>| check_products(m, from, ctx.me))?;
         let received: Vec<_> = received.into_values().collect();
+
         let phi = self.unique.inversion_mask;
         let own_point = ProjectivePoint::from(self.unique.instance_point);
         let big_r = received.iter().fold(own_point, |sum, m| sum + m.instance_point).to_affine();
+
         let (_, share) = run_check(ctx.me, &ctx.peers, 2, || {
             party.sign_phase3(&self.data, self.unique, self.peer_state, &received)
         })?;
+
         // With the digest zero, w = x(R)*v. That x(R) is zero modulo the order has probability 2^-256.
         let x_inverse = Option::<Scalar>::from(Scalar::reduce(&big_r.x()).invert())
             .ok_or(Fault::Mismatch { round: 2, what: Disagreement::Input })?;
         let shares = Box::new(Opened { big_r: big_r.into(), phi, u: share.u, v: share.w * x_inverse });
+
         let public = big_r.to_bytes().to_vec();
         Ok((Material::Ecdsa(ecdsa::Material { shares, engine: EcdsaEngine::Legacy, seeds: None }), public))
     }
@@ -131,6 +138,7 @@ fn run_check<T>(
 /// causes no ban.
 fn check_products(m: &TransmitPhase2to3<Secp256k1>, from: PartyIndex, me: PartyIndex) -> Result<(), BadMessage> {
     legacy::check_parties(&m.parties, from, me)?;
+
     let MulDataToReceiver { vector_of_tau, verify_u, gamma_sender, .. } = &m.mul_transmit;
     let tau_is_valid = vector_of_tau.len() == usize::from(OT_WIDTH)
         && vector_of_tau.iter().all(|row| row.len() == usize::from(BATCH_SIZE));

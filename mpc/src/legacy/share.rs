@@ -40,6 +40,7 @@ impl Share {
         let senders = party.mul_senders.keys().map(|p| p.as_u8());
         let receivers = party.mul_receivers.keys().map(|p| p.as_u8());
         let seeds = party.zero_share.seeds.iter().map(|seed| seed.index_counterparty.as_u8());
+
         party.party_index.as_u8() == me.get()
             && (party.parameters.threshold, party.parameters.share_count) == (threshold.t(), threshold.n())
             && derive::encode(&key) == public_key

@@ -18,6 +18,7 @@ pub(crate) struct Material {
     pub(crate) list: Vec<Commitment>,
 }
 
+/// Draws the nonces, and sends `D_i ‖ E_i` to every peer (section 9.3 of the specification).
 pub(crate) fn start<R: CryptoRng + ?Sized>(
     ctx: &PartyContext,
     package: &KeyPackage<Ed25519>,
@@ -26,6 +27,7 @@ pub(crate) fn start<R: CryptoRng + ?Sized>(
     let share = Zeroizing::new(package.signing_share().to_scalar());
     let (nonces, own, proof) =
         Nonces::commit(ctx.me, &share, rng).ok_or(Fault::Mismatch { round: 1, what: Disagreement::Input })?;
+
     let peers = ctx.peers.iter().copied();
     let messages = if ctx.session.sends_order_proofs() {
         let body = [own.to_bytes(), proof.to_bytes()];
@@ -33,6 +35,7 @@ pub(crate) fn start<R: CryptoRng + ?Sized>(
     } else {
         Messages::per_receiver(peers, |_| Ok(own.to_bytes()))?
     };
+
     // The exact capacity, because pools hold thousands of these.
     let mut list = Vec::with_capacity(1 + ctx.peers.len());
     list.push(own);
@@ -40,12 +43,15 @@ pub(crate) fn start<R: CryptoRng + ?Sized>(
 }
 
 impl Commitments {
+    /// Reads the peers' commitments. Returns the material, and the `list` that the binding hashes.
     pub(crate) fn finish(self, bodies: &RoundMessages) -> Result<(AnyMaterial, Vec<u8>), Fault> {
         let Self(mut material) = self;
         for (from, body) in bodies.raw() {
             let malformed = Fault::Violation { culprit: from, round: bodies.round(), what: BadMessage::Malformed };
             material.list.push(Commitment::read(from, body).ok_or(malformed)?);
         }
+
+        // Every signer must hash the same list, and this signer's own entry was added first.
         material.list.sort_unstable_by_key(|entry| entry.party);
         let public = material.encoded_list();
         Ok((AnyMaterial::Ed25519(material), public))

@@ -47,6 +47,7 @@ pub(crate) struct Commitment<C: Suite> {
 #[serde(bound = "C: Suite")]
 pub(crate) struct CommitmentList<C: Suite>(pub(crate) BTreeMap<PartyIndex, Commitment<C>>);
 
+/// Draws the nonces, and sends `D_i ‖ E_i` to every peer (section 9.3 of the specification).
 pub(crate) fn start<R: CryptoRng + ?Sized>(
     ctx: &PartyContext,
     package: &KeyPackage<Taproot>,
@@ -56,15 +57,18 @@ pub(crate) fn start<R: CryptoRng + ?Sized>(
     let own = Commitment::from_nonces(&nonces);
     // Fails when a nonce is zero, because the library refuses to serialise the identity point.
     own.to_bytes()?;
+
     let messages = Messages::per_receiver(ctx.peers.iter().copied(), |_| Ok(own))?;
     Ok((Commitments { nonces }, messages))
 }
 
 impl Commitments {
+    /// Reads the peers' commitments. Returns the material, and the `list` that the binding hashes.
     pub(crate) fn finish(self, ctx: &PartyContext, bodies: &RoundMessages) -> Result<(AnyMaterial, Vec<u8>), Fault> {
         let received = bodies.decode(|_, _: &Commitment<Taproot>| Ok(()))?;
         let list =
             CommitmentList(received.into_iter().chain([(ctx.me, Commitment::from_nonces(&self.nonces))]).collect());
+
         let public = list.to_bytes()?;
         let material = Material { nonces: self.nonces, list: list.0.into_iter().collect() };
         Ok((AnyMaterial::Taproot(Box::new(material)), public))

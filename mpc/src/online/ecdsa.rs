@@ -1,5 +1,6 @@
 //! The online round of both ECDSA engines (section 8.6), with a re-randomised presignature (ePrint 2021/1330):
-//! `R' = R + delta*G`, `u' = u + delta*phi`, `v' = v + tweak*phi`, `w' = m*phi + x(R')*v'`, and `s = sum(w') / sum(u')`.
+//! `R' = R + delta*G`, `u' = u + delta*phi`, `v' = v + tweak*phi`, `w' = m*phi + x(R')*v'`, and
+//! `s = sum(w') / sum(u')`.
 //!
 //! Here `phi`, `u` and `v` come from the presignature's [`Material`], `m` is the digest, `tweak` derives the child key,
 //! and `delta` is an unpredictable public shift. Without delta, presignatures allow a cube-root attack when combined
@@ -39,35 +40,48 @@ pub(super) struct Partial {
     u: Scalar,
 }
 
+/// Computes `w` and `u`. The caller holds the quorum certificate, and drops the presignature afterwards.
 pub(super) fn partial(material: &Material, task: &SignTask, binding: &Digest) -> Result<Vec<u8>, Fault> {
+    // R′ = R + δ·G, and r = scalar(x of R′).
     let shares = &material.shares;
     let delta = delta(material, task, binding);
     let big_r = (shares.big_r + ProjectivePoint::mul_by_generator(&delta)).to_affine();
     let r = Scalar::reduce(&big_r.x());
+
     // A zero shift, a zero r or an R at infinity would make the signature unsafe or invalid. Each has probability
     // 2^-256.
     if bool::from(delta.is_zero()) || bool::from(r.is_zero()) || big_r == AffinePoint::IDENTITY {
         return Err(task.mismatch(Disagreement::Input));
     }
+
+    // w = scalar(digest)·φ_i + r·(v_i + tweak·φ_i), and u = u_i + δ·φ_i. The signers' φ_i add up to the mask φ.
+    // The term δ·φ_i therefore adds δ to the nonce, and tweak·φ_i adds the tweak to the key.
     let tweak = Option::<Scalar>::from(Scalar::from_repr(FieldBytes::from(task.derived.tweak)))
         .ok_or(Fault::Bug { what: "tweak not below the order" })?;
     let digest = digest_scalar(task)?;
     let w = digest * shares.phi + r * (shares.v + tweak * shares.phi);
     let u = shares.u + delta * shares.phi;
+
     task.add_header(&crate::wire::encode(&Partial { context: task.context.0, big_r, w, u })?)
 }
 
+/// Adds up the partials. The caller must verify the result.
 pub(super) fn combine(task: &SignTask, partials: &BTreeMap<PartyIndex, Vec<u8>>) -> Result<Signature, Fault> {
     let partials = partials.iter().map(|(from, bytes)| Ok((*from, task.read(*from, bytes)?)));
     let partials: BTreeMap<PartyIndex, Partial> = partials.collect::<Result<_, Fault>>()?;
+
+    // Signers that saw different nonce points must not get a signature (D11 in section 13.1).
     let big_r = partials.values().next().ok_or(Fault::caller(Misuse::MissingSigner))?.big_r;
     if partials.values().any(|p| p.context != task.context.0 || p.big_r != big_r) {
         return Err(task.mismatch(Disagreement::Input));
     }
+
+    // s = Σ w / Σ u. The mask φ is a factor of both sums, and cancels.
     let numerator = partials.values().fold(Scalar::ZERO, |sum, p| sum + p.w);
     let denominator = partials.values().fold(Scalar::ZERO, |sum, p| sum + p.u);
     let inverse = Option::<Scalar>::from(denominator.invert()).ok_or(task.mismatch(Disagreement::Signature))?;
     let s = numerator * inverse;
+
     let x = big_r.x();
     let r = Scalar::reduce(&x).to_repr();
     // Taking -s for s turns R into -R, whose y has the other parity.
@@ -75,6 +89,7 @@ pub(super) fn combine(task: &SignTask, partials: &BTreeMap<PartyIndex, Vec<u8>>)
     let odd = bool::from(big_r.y_is_odd()) != flipped;
     let recovery_id = u8::from(odd) | u8::from(r != x) << 1;
     let s = if flipped { -s } else { s };
+
     Ok(Signature::Ecdsa { r: r.into(), s: s.to_repr().into(), recovery_id })
 }
 
@@ -103,6 +118,7 @@ fn delta(material: &Material, task: &SignTask, binding: &Digest) -> Scalar {
         .field(&task.signers.to_bytes())
         .field(task.input.entropy.as_bytes());
     let hash = material.seeds.iter().fold(hash, |hash, seeds| hash.field(&seeds.0)).finish();
+
     // The order is within 2^-127 of 2^256, so reducing is uniform enough.
     Scalar::reduce(&FieldBytes::from(hash.0))
 }

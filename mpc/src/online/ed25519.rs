@@ -22,6 +22,7 @@ pub(crate) struct Cached {
     big_r: [u8; 32],
 }
 
+/// Computes `z_i`, and encodes the partial signature (section 9.3 of the specification).
 pub(super) fn partial(
     material: &Material,
     secret: &FrostShare<Ed25519>,
@@ -29,9 +30,11 @@ pub(super) fn partial(
 ) -> Result<(Vec<u8>, AnyCached), Fault> {
     // Without valid public shares, nobody could be blamed for an invalid partial. They are checked once for each share.
     secret.public(&task.key)?;
+
     let root_share = Zeroizing::new(secret.package().signing_share().to_scalar());
     let signed = material.nonces.sign(&root_share, &task.derived, &material.list, &task.input.message);
     let Signed { big_r, share } = signed.ok_or(task.mismatch(Disagreement::Input))?;
+
     let count = u8::try_from(material.list.len()).map_err(|_| Fault::Bug { what: "number of signers" })?;
     let prefix = task.add_header(&[task.context.0.as_slice(), &[count], &material.encoded_list()].concat())?;
     Ok(([prefix.as_slice(), &share].concat(), AnyCached::Ed25519(Cached { prefix, big_r })))
