@@ -6,8 +6,8 @@ use crate::signing::{reference_verify_ecdsa, reference_verify_ed25519};
 use rand::RngExt as _;
 use std::collections::BTreeSet;
 use tally_domain::Scheme;
-use tally_mpc::batch::FROST_GROUP;
-use tally_mpc::fault::BadMessage;
+use tally_mpc::batch::{FROST_GROUP, PRESIGNATURES_MAX};
+use tally_mpc::fault::{BadMessage, Misuse};
 use tally_mpc::{Fault, MESSAGE_MAX_BYTES, SignInput, batch, partial};
 
 pub fn inputs(count: usize) -> Vec<SignInput> {
@@ -102,4 +102,30 @@ fn modified_partials_never_combine_into_a_signature() {
         }
         assert!(combine(changed, &inputs).is_err(), "turn {iteration}, byte {at}");
     }
+}
+
+#[test]
+fn batch_has_a_bounded_size_and_one_presignature_for_each_input() {
+    let key = key_2_of_3(Scheme::Ed25519);
+    let refused = Some(Fault::Caller { what: Misuse::Count });
+    for count in [0, PRESIGNATURES_MAX + 1] {
+        assert_eq!(key.start_signer(Batch::new(&[1, 2], count, 1), party(1), None).err(), refused, "{count}");
+    }
+
+    for count in [1, 3] {
+        let two = key.presign(Batch::new(&[1, 2], 2, 1), |_| {}).remove(&party(1)).unwrap().unwrap();
+        let fault = batch::partials(two, &key.shares[&party(1)], &key.record.chain_code, &inputs(count)).err();
+        assert_eq!(fault, refused, "{count} inputs");
+    }
+}
+
+/// An ECDSA group has four presignatures. Group 255 begins with the same byte as a pairing setup, and group 256 has
+/// the number 0 again.
+#[test]
+fn ecdsa_batch_continues_after_group_255() {
+    let key = key_2_of_3(Scheme::EcdsaSecp256k1);
+    let count = 256 * 4 + 1;
+    let presignatures = key.presign(Batch::new(&[1, 2], count, 1), |_| {});
+    let (signatures, _) = key.sign_with(presignatures, &inputs(count));
+    assert_eq!(signatures.iter().map(|s| s.to_bytes()[..32].to_vec()).collect::<BTreeSet<_>>().len(), count);
 }

@@ -1,12 +1,12 @@
 //! Presignatures that are made before their request.
 
-use crate::harness::{ByParty, Packet, faults, from_1, input, key_2_of_3, make_key, party};
+use crate::harness::{ByParty, Packet, faults, from_1, input, key_2_of_3, make_key, party, rng};
 use crate::sessions::{Batch, Openings};
 use crate::signing::{reference_verify_ecdsa, reference_verify_ed25519};
-use tally_domain::Scheme;
 use tally_domain::digest::TaggedHash;
+use tally_domain::{Digest, Scheme};
 use tally_mpc::fault::{BadMessage, Misuse};
-use tally_mpc::{Fault, Opening, Protocol, batch};
+use tally_mpc::{Fault, Opening, Presigned, Protocol, Seed, batch};
 
 const MEMBERS: [u8; 2] = [1, 3];
 
@@ -114,4 +114,36 @@ fn ecdsa_presignature_takes_at_most_65_kb_for_each_signer_and_peer() {
     // The offer, the seed and its commitment, and the nonce opening travel outside the rounds.
     bytes += key.handshake(1, &MEMBERS).offer(party(3)).len() + 2 * 32 + all[&party(1)].nonce_opening(party(3)).len();
     assert!((60_000..=65_000).contains(&bytes), "{bytes}");
+}
+
+#[test]
+fn seeds_are_checked_before_any_nonce_opening() {
+    let key = key_2_of_3(Scheme::EcdsaSecp256k1);
+    let all = key.presigned(&MEMBERS, 4, |_| {});
+    let mut openings = Openings::of(&all);
+    openings.seeds.get_mut(&party(3)).unwrap()[0] ^= 1;
+    // The salt follows the 33 bytes of the nonce point. A wrong salt alone would cause a ban.
+    openings.nonces.get_mut(&party(1)).unwrap().get_mut(&party(3)).unwrap()[33] ^= 1;
+
+    let wrong_seed = Fault::Violation { culprit: party(3), round: 3, what: BadMessage::Opening };
+    assert_eq!(faults(openings.open(all)).remove(&party(1)), Some(wrong_seed));
+}
+
+#[test]
+fn presignature_enters_the_pool_only_with_its_own_seed_and_every_signers_commitment() {
+    let key = key_2_of_3(Scheme::Ed25519);
+    let seed_of = |i: u8| Seed::random(&mut rng(i.into()));
+    let commitment_of = |i: u8| (party(i), vec![seed_of(i).commitment(party(i))]);
+    let join_at_1 = |seeds: Vec<Seed>, commitments: ByParty<Vec<Digest>>| {
+        let presignatures = key.presign(Batch::for_pool(&MEMBERS, 1, 4), |_| {}).remove(&party(1)).unwrap().unwrap();
+        Presigned::from_batch(presignatures, Scheme::Ed25519, seeds, &commitments).err()
+    };
+    let both = || ByParty::from(MEMBERS.map(commitment_of));
+    assert_eq!(join_at_1(vec![seed_of(1)], both()), None);
+
+    let refused = Some(Fault::Caller { what: Misuse::Count });
+    assert_eq!(join_at_1(Vec::new(), both()), refused, "no seed");
+    assert_eq!(join_at_1(vec![seed_of(3)], both()), refused, "another seed");
+    assert_eq!(join_at_1(vec![seed_of(1)], [commitment_of(1)].into()), refused, "no list from the peer");
+    assert_eq!(join_at_1(vec![seed_of(1)], [commitment_of(1), (party(3), Vec::new())].into()), refused, "empty list");
 }

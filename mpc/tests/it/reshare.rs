@@ -4,9 +4,11 @@ use crate::harness::{ByParty, Key, Packet, Tape, faults, input, key_2_of_3, part
 use crate::signing::{reference_verify_ecdsa, reference_verify_ed25519, scalar};
 use k256::Scalar;
 use rand::RngExt as _;
-use tally_domain::{Scheme, Threshold};
+use tally_domain::{Edition, Scheme, Threshold};
 use tally_mpc::fault::{BadMessage, Disagreement, FailedCheck, Misuse};
-use tally_mpc::{BareShare, Fault, HEADER_BYTES, KeyShare, Protocol, Reshare, ResharePlan, reconstruct_key};
+use tally_mpc::{
+    BareShare, Channel, Fault, HEADER_BYTES, KeyShare, Outgoing, Protocol, Reshare, ResharePlan, reconstruct_key,
+};
 
 const SCHEMES: [Scheme; 3] = [Scheme::EcdsaSecp256k1, Scheme::Ed25519, Scheme::Taproot];
 const ALL_DEAL: &[(u8, u8)] = &[(1, 1), (2, 2), (3, 3)];
@@ -183,4 +185,116 @@ fn equivocating_dealer_yields_no_record_that_all_parties_would_sign() {
         assert_eq!(transcript(2), transcript(3));
         assert_ne!(transcript(1), transcript(3));
     }
+}
+
+#[test]
+fn reshare_starts_only_with_t_distinct_old_holders_and_the_share_that_the_plan_expects() {
+    let key = key_2_of_3(Scheme::Ed25519);
+    let start_1 = |dealers: &[(u8, u8)], share: Option<&BareShare>| {
+        let dealers = dealers.iter().map(|(now, old)| (party(*now), party(*old))).collect();
+        let plan = ResharePlan { from: key.record.clone(), to: key.record.threshold, dealers };
+        Reshare::start(plan, party(1), share, key.session(Protocol::Reshare, &[], 0), &mut rng(1)).err()
+    };
+    let own = key.shares[&party(1)].bare();
+    assert_eq!(start_1(TWO_DEAL, Some(&own)), None);
+
+    let count = Some(Fault::Caller { what: Misuse::Count });
+    assert_eq!(start_1(&[(1, 1)], Some(&own)), count, "one dealer");
+    assert_eq!(start_1(&[(1, 1), (2, 2), (3, 2)], Some(&own)), count, "an old holder deals twice");
+    assert_eq!(start_1(&[(1, 1), (2, 2), (3, 4)], Some(&own)), count, "a dealer held no share");
+
+    let other_key = Some(Fault::Caller { what: Misuse::OtherKey });
+    let of_party_2 = key.shares[&party(2)].bare();
+    let of_next_epoch = key.reshare((2, 3), ALL_DEAL).shares[&party(1)].bare();
+    assert_eq!(start_1(TWO_DEAL, None), other_key, "a dealer has no share");
+    assert_eq!(start_1(&[(2, 2), (3, 3)], Some(&own)), other_key, "the party is no dealer");
+    assert_eq!(start_1(TWO_DEAL, Some(&of_party_2)), other_key, "another party's share");
+    assert_eq!(start_1(TWO_DEAL, Some(&of_next_epoch)), other_key, "another epoch's share");
+}
+
+#[test]
+fn invalid_public_share_in_the_old_record_ends_the_reshare_and_names_nobody() {
+    for scheme in SCHEMES {
+        let key = key_2_of_3(scheme);
+        let to = Threshold::new(2, 2).unwrap();
+        let (_, queue) = key.start_reshare(to, TWO_DEAL, &mut rng(1));
+        let honest = queue.into_iter().find(|packet| packet.from == party(2)).unwrap();
+
+        let mut from = key.record.clone();
+        from.public_shares[1].fill(0);
+        let share = BareShare::new(&from, party(1), &key.shares[&party(1)].bare().scalar()).unwrap();
+        let plan = ResharePlan { from, to, dealers: [(party(1), party(1)), (party(2), party(2))].into() };
+        let session = key.session(Protocol::Reshare, &[], 0);
+        let mut holder = Reshare::start(plan, party(1), Some(&share), session, &mut rng(1)).unwrap().0.unwrap();
+
+        for what in [Misuse::BadPublicKey, Misuse::Ended] {
+            assert_eq!(holder.message(party(2), &honest.bytes).err(), Some(Fault::Caller { what }), "{scheme}");
+        }
+    }
+}
+
+/// The connected channels of three parties.
+fn channels(edition: Edition) -> ByParty<Channel> {
+    let mut channels = ByParty::new();
+    let mut nonces = ByParty::new();
+    for i in 1..=3_u8 {
+        let (channel, nonce) = Channel::new(edition, &mut rng(i.into()));
+        channels.insert(party(i), channel);
+        nonces.insert(party(i), nonce);
+    }
+    for channel in channels.values_mut() {
+        channel.connect(&nonces);
+    }
+    channels
+}
+
+/// The bytes that leave the packet's sender.
+fn encrypt(channels: &ByParty<Channel>, packet: &Packet) -> Vec<u8> {
+    let frame = Outgoing { to: packet.to, bytes: packet.bytes.clone() };
+    channels[&packet.from].encrypt(vec![frame]).unwrap().remove(0).bytes
+}
+
+#[test]
+fn dealt_value_is_encrypted_for_its_receiver_from_edition_4() {
+    let plain = dealing(&key_2_of_3(Scheme::Ed25519), 2, ALL_DEAL, 2);
+    assert_eq!(encrypt(&channels(Edition::Three), &plain), plain.bytes);
+
+    let channels = channels(Edition::Four);
+    let sent = encrypt(&channels, &plain);
+    let dealt_value = &plain.bytes[plain.bytes.len() - 32..];
+    assert!(sent.windows(32).all(|window| window != dealt_value));
+    assert_eq!(channels[&party(1)].decrypt(party(2), &sent).unwrap().to_vec(), plain.bytes);
+
+    let malformed = |culprit| Some(Fault::Violation { culprit, round: 1, what: BadMessage::Malformed });
+    assert_eq!(channels[&party(3)].decrypt(party(2), &sent).err(), malformed(party(2)), "another receiver");
+    assert_eq!(channels[&party(1)].decrypt(party(3), &sent).err(), malformed(party(3)), "another sender");
+    assert_eq!(channels[&party(1)].decrypt(party(2), &plain.bytes).err(), malformed(party(2)), "not encrypted");
+}
+
+#[test]
+fn changed_or_truncated_encrypted_frame_names_its_sender_without_a_ban() {
+    let channels = channels(Edition::Four);
+    let sent = encrypt(&channels, &dealing(&key_2_of_3(Scheme::Ed25519), 2, ALL_DEAL, 2));
+    for at in 0..sent.len() {
+        let mut changed = sent.clone();
+        changed[at] ^= 1;
+        for frame in [changed.as_slice(), &sent[..at]] {
+            let fault = channels[&party(1)].decrypt(party(2), frame).err().unwrap();
+            assert_eq!((fault.culprit(), fault.party_to_ban()), (Some(party(2)), None), "byte {at}");
+        }
+    }
+}
+
+/// Both directions have the same X25519 secret and the same nonce, so only the header separates their keys.
+#[test]
+fn two_directions_of_a_channel_have_different_keys() {
+    let channels = channels(Edition::Four);
+    let key = key_2_of_3(Scheme::Ed25519);
+    let (_, queue) = key.start_reshare(Threshold::new(2, 2).unwrap(), TWO_DEAL, &mut rng(1));
+    let key_stream = |packet: &Packet| -> Vec<u8> {
+        let sent = encrypt(&channels, packet);
+        sent.iter().zip(&packet.bytes).skip(HEADER_BYTES).map(|(cipher, plain)| cipher ^ plain).collect()
+    };
+    assert_eq!(queue.len(), 2);
+    assert_ne!(key_stream(&queue[0]), key_stream(&queue[1]));
 }
