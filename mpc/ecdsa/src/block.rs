@@ -47,12 +47,15 @@ impl Checksum {
         let [v1, v2, v3, v4, mask] = *column;
         let with = |sum: Block| [sum, sum ^ v1, sum ^ v2, sum ^ v1 ^ v2];
         let sums = [with(0), with(v3), with(v4), with(v3 ^ v4)];
+
+        // The sum of products has up to 255 bits. It is reduced only once, at the end.
         let mut high: Block = 0;
         let mut low: Block = 0;
         for set in self.factors_with_bit {
             high = high << 1 ^ low >> 127;
             low = low << 1 ^ sums.as_flattened().get(usize::from(set)).copied().unwrap_or_default();
         }
+
         // X^128 = X^7 + X^2 + X + 1. Multiplying by that overflows by a few bits, which are reduced in the same way.
         let high = high ^ high >> 127 ^ high >> 126 ^ high >> 121;
         low ^ high ^ high << 1 ^ high << 2 ^ high << 7 ^ mask

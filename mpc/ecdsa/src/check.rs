@@ -65,9 +65,11 @@ impl Check {
     /// Gives the verdict. Whether a check holds is public, because the session ends if it does not.
     pub(crate) fn require(self, peer: impl Into<Option<PartyIndex>>, holds: Choice) -> Result<(), Abort> {
         let holds = declassify(holds.unwrap_u8()) == 1;
+
         // A test of a cheating party runs a second time without its check, to show that nothing else catches the cheat.
         #[cfg(test)]
         let holds = holds || DISABLED.get() == Some(self);
+
         if holds { Ok(()) } else { Err(Abort::Failed { check: self, peer: peer.into() }) }
     }
 

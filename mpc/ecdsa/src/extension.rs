@@ -34,7 +34,7 @@ impl ExtensionId {
         Self(hash.field(&[bob.get(), alice.get()]).finish())
     }
 
-    /// The pseudorandom generator, which expands the seed of each base OT to a column.
+    /// PRG of section 8.2, the pseudorandom generator that expands the seed of each base OT to a column.
     pub(crate) fn expand(&self, seeds: impl ExactSizeIterator<Item = Block>) -> Zeroizing<Vec<Column>> {
         let key = TaggedHash::new("tally/v1/ecdsa/extension/prg").field(&self.0.0).finish();
         keyed_hashes(&key, seeds, |parts| {
@@ -47,6 +47,8 @@ impl ExtensionId {
     pub(crate) fn challenge(&self, columns: &[u8]) -> (Digest, Checksum) {
         let hash = TaggedHash::new("tally/v1/ecdsa/extension/columns").field(&self.0.0).field(columns).finish();
         let hash = Digest(hash.0.map(declassify));
+
+        // These are the factors ω_1 to ω_4.
         let factor = |n: u8| {
             let [factor, _] =
                 halves(TaggedHash::new("tally/v1/ecdsa/extension/omega").field(&hash.0).field(&[n]).finish().0);
@@ -78,8 +80,11 @@ pub(crate) struct Rows {
 }
 
 impl Rows {
+    /// Step 4: row j is the block whose bit i is bit j of column i.
     pub(crate) fn new(columns: &[Column], columns_hash: &Digest, checksums: &[u8]) -> Self {
         let hash = TaggedHash::new("tally/v1/ecdsa/extension/transcript").field(&columns_hash.0).field(checksums);
+
+        // There are only four squares, so the fifth block of each column, which masks the checksum, gives no OTs.
         let mut rows = vec![0; OTS];
         for (n, square) in rows.as_chunks_mut::<BASE_OTS>().0.iter_mut().enumerate() {
             for (row, block) in square.iter_mut().zip(columns.iter().filter_map(|column| column.get(n))) {
@@ -87,10 +92,11 @@ impl Rows {
             }
             transpose(square);
         }
+
         Self { transcript: hash.finish(), rows }
     }
 
-    /// The pads of each row, after `offset` is added to the row.
+    /// The pads `scalar(F(e, j, n, row ⊕ offset))` of each row j. The offset is Δ for Alice's a1, and otherwise zero.
     pub(crate) fn pads(&self, offset: Block) -> Zeroizing<Vec<Pads>> {
         let rows = self.rows.iter().map(|row| row ^ offset);
         keyed_hashes(&self.transcript, rows, |[first, second, mask]| [reduce(*first), reduce(*second), reduce(*mask)])
@@ -129,6 +135,7 @@ pub(crate) fn column(bytes: &[u8; COLUMN_BYTES]) -> Column {
 
 /// Bob's step, with the random column `x`. Returns his OTs and his message.
 pub(crate) fn extend(id: &ExtensionId, seeds: &BobSeeds, x: Column) -> (Box<BobOts>, Vec<u8>) {
+    // Step 1: t_i = PRG(i, seed_i[0]), and U_i = t_i ⊕ PRG(i, seed_i[1]) ⊕ x.
     let t = id.expand(seeds.0.iter().map(|[first, _]| *first));
     let others = id.expand(seeds.0.iter().map(|[_, second]| *second));
     let mut message = Vec::with_capacity(COLUMNS_BYTES + CHECKSUMS_BYTES);
@@ -137,9 +144,13 @@ pub(crate) fn extend(id: &ExtensionId, seeds: &BobSeeds, x: Column) -> (Box<BobO
             message.extend_from_slice(&(kept ^ other ^ x).to_le_bytes());
         }
     }
+
+    // Step 2: the checksums h(x) and h(t_i). At this point the message is exactly U, which the challenge hashes.
     let (columns_hash, checksum) = id.challenge(&message);
     let checksums: Vec<u8> = [&x].into_iter().chain(t.iter()).flat_map(|v| checksum.of(v).to_le_bytes()).collect();
     message.extend(&checksums);
+
+    // Step 4: Bob's rows t^j.
     (Box::new(BobOts { x, rows: Rows::new(&t, &columns_hash, &checksums) }), message)
 }
 
@@ -154,10 +165,14 @@ pub(crate) fn receive(
     bob: PartyIndex,
     message: &Message<'_>,
 ) -> Result<AliceOts, Abort> {
+    // Step 2: Alice computes the challenge from U herself (deviation D5 in section 13.1).
     let (columns_hash, checksum) = id.challenge(message.columns);
     let mut checksums = message.checksums.as_chunks().0.iter().map(|bytes| Block::from_le_bytes(*bytes));
     let checksum_of_x = checksums.next().ok_or(Abort::Misuse)?;
     let received = message.columns.as_chunks().0.iter().map(column).zip(checksums);
+
+    // Step 3: q_i = PRG(i, seed_i) ⊕ Δ_i·U_i must satisfy h(q_i) = h(t_i) ⊕ Δ_i·h(x), where Δ_i is bit i of Δ.
+    // The loop never stops early. The position of a failed column would tell Bob more about Δ than one verdict does.
     let mut q = id.expand(seeds.seeds.iter().copied());
     let mut differences = 0;
     for ((column, bit), (u, checksum_of_t)) in q.iter_mut().zip(bits(seeds.delta)).zip(received) {
@@ -166,5 +181,7 @@ pub(crate) fn receive(
         differences |= checksum.of(column) ^ checksum_of_t ^ if_set(checksum_of_x);
     }
     Check::Extension.require(bob, differences.ct_eq(&0))?;
+
+    // Step 4: Alice's rows q^j, which equal t^j ⊕ x_j·Δ. They exist only after the check has passed.
     Ok(AliceOts { delta: seeds.delta, rows: Rows::new(&q, &columns_hash, message.checksums) })
 }

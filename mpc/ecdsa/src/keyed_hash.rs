@@ -28,12 +28,15 @@ pub(crate) fn keyed_hashes<T: Zeroize>(
     // A vector that grows would leave unwiped copies behind.
     let mut results = Zeroizing::new(Vec::with_capacity(values.len()));
     let mut inputs = (0..=u16::MAX).zip(values);
+
     #[cfg(target_arch = "x86_64")]
     if let Some(hasher) = avx2::Hasher::new(key) {
         for _ in 0..inputs.len() / avx2::LANES {
             results.extend(hasher.hash(&mut inputs).iter().map(&convert));
         }
     }
+
+    // These are the values that did not fill all lanes, or all values on a processor without AVX2.
     results.extend(inputs.by_ref().map(|(index, value)| convert(&keyed_hash(key, index, value))));
     results
 }

@@ -6,6 +6,22 @@
 //! [`Opened`] presignature into a partial signature. Time and randomness are arguments, so a fixed random tape gives
 //! fixed messages.
 //!
+//! The modules are best read in this order:
+//!
+//! | module | section | subject |
+//! |---|---|---|
+//! | `curve`, `wire`, `keyed_hash` | 3 | encodings, and the keyed hash F |
+//! | `check` | 11.1 | the name of every check that can end a session |
+//! | `keygen` | 5 | key generation |
+//! | `base_ot`, `pairing` | 8.1 | the base oblivious transfers (OTs) of two nodes |
+//! | `extension` | 8.2 | the extension of those OTs for one multiplication |
+//! | `vole` | 8.3 | the multiplication |
+//! | `presign` | 8.4 | the two rounds of a presignature |
+//! | `opening` | 8.5 | the opening of its nonce point |
+//!
+//! Comments write formulas with the specification's symbols. The code spells out Greek letters, and gives a capital
+//! letter the prefix `big_`: φ is `phi`, Φ is `big_phi`, and R is `big_r`.
+//!
 //! Two rules hold throughout:
 //!
 //! - No branch and no memory address depends on a secret. A value that is computed from secrets and then becomes public

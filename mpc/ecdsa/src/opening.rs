@@ -17,6 +17,8 @@ use zeroize::{Zeroize, ZeroizeOnDrop};
 pub const OPENING_BYTES: usize = POINT_BYTES + 32 + POINT_BYTES;
 
 /// A presignature that cannot sign until every peer's opening has passed its checks.
+///
+/// Its shares are private to this crate, and only [`Opened`] exposes them (invariant 6).
 pub struct Hidden {
     pub(crate) session: Digest,
     pub(crate) shares: Shares,
@@ -41,6 +43,7 @@ pub(crate) struct HiddenPeer {
     #[zeroize(skip)]
     pub(crate) commitment: Digest,
     pub(crate) chi: Scalar,
+    /// `d_0·G`. The check does not need d_0 itself.
     pub(crate) d_0_point: ProjectivePoint,
     pub(crate) own_opening: [u8; OPENING_BYTES],
 }
@@ -102,18 +105,25 @@ impl Hidden {
         })
     }
 
+    /// Checks the decoded openings, and computes the nonce point `R = Σ R_j`.
     pub(crate) fn check(&self, openings: &BTreeMap<PartyIndex, Opening<'_>>) -> Result<Box<Opened>, Abort> {
         let Shares { mut big_r, phi, u, v } = self.shares;
+
         for (party, peer) in &self.peers {
             let opening = openings.get(party).ok_or(Abort::Misuse)?;
+
+            // R_j must be the point that the peer committed to in round 1. The equation χ_ij·R_j = d_0·G + Γu then
+            // shows that its first input to the multiplication was the discrete logarithm of R_j.
             let commitment = commitment(&self.session, *party, opening.big_r_bytes, opening.salt);
             let is_consistent = (opening.big_r * peer.chi).ct_eq(&(peer.d_0_point + opening.gamma_u));
             Check::NonceCommitment
                 .require_public(*party, commitment == peer.commitment)
                 .and_then(|()| Check::NonceInput.require(*party, is_consistent))
                 .inspect_err(|_| peer.pairing.upgrade().iter().for_each(|pairing| pairing.destroy()))?;
+
             big_r += opening.big_r;
         }
+
         Ok(Box::new(Opened { big_r, phi, u, v }))
     }
 }

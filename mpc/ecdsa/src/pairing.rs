@@ -45,6 +45,7 @@ pub(crate) struct Pairing {
     pub(crate) state: Mutex<State>,
 }
 
+/// The progress of a pairing. It only moves forward, and `setup` is the body that this node sends to its peer.
 pub(crate) enum State {
     New,
     Sent { setup: Body, secrets: Box<Pending> },
@@ -76,11 +77,14 @@ impl Pairing {
         let add = |hash: TaggedHash, end: End<'_>| hash.field(end.name.as_str().as_bytes()).field(end.nonce);
         let ends = if is_lower { [own, peer] } else { [peer, own] };
         let context = ends.into_iter().fold(TaggedHash::new("tally/v1/ecdsa/pairing"), add).finish();
+
+        // d(Bob) names a direction after the node that is Bob in it, so both nodes compute the same two IDs.
         let direction = |bob: End<'_>| {
             let hash = TaggedHash::new("tally/v1/ecdsa/pairing/direction").field(&context.0);
             hash.field(bob.name.as_str().as_bytes()).finish()
         };
         let directions = Directions { as_alice: direction(peer), as_bob: direction(own) };
+
         Self { context, directions, is_lower, is_retired, state: Mutex::new(State::New) }
     }
 
@@ -106,22 +110,29 @@ impl Pairing {
             let id = self.hash_both(TaggedHash::new("tally/v1/ecdsa/pairing/id"), setup, peer_setup);
             Digest(id.0.map(declassify))
         };
+
         match &mut *state {
             State::New => Err(Abort::Misuse),
             State::Sent { setup, secrets: pending } => {
                 let (points, peer_zero) = Reader::whole(peer, peer_setup, |reader| {
                     Ok((PeerPoints::read(reader, peer, &self.directions)?, reader.bytes::<32>()?))
                 })?;
+
+                // z is the secret from which both nodes derive their shares of zero.
                 let own_zero = setup.last_chunk::<32>().ok_or(Abort::Misuse)?;
                 let zero = self.hash_both(TaggedHash::new("tally/v1/ecdsa/pairing/zero"), own_zero, peer_zero);
+
                 let alice = pending.alice_seeds(&self.directions, &points);
                 let bob = pending.bob_seeds(&self.directions, &points);
+
+                // Replacing the state drops `pending`, which wipes a and the y_i.
                 let id = id(setup);
                 let secrets = Box::new(Secrets { id, alice, bob, zero: Zeroizing::new(zero.0) });
                 *state = State::Ready { setup: std::mem::take(setup), secrets };
                 Ok(id)
             }
             State::Ready { setup, secrets } => {
+                // The ID hashes both setups, so an equal ID means that the peer has sent the same setup again.
                 let is_same = Check::PairingSetup.require_public(peer, id(setup) == secrets.id);
                 is_same.inspect_err(|_| self.retire()).map(|()| secrets.id)
             }
@@ -133,16 +144,20 @@ impl Pairing {
     pub(crate) fn begin(&self, session: &Digest, me: PartyIndex, peer: PartyIndex, x: Column) -> Result<Begun, Abort> {
         let state = self.state.lock();
         let secrets = state.secrets(peer)?;
+
         let (ots, extension) = extension::extend(&ExtensionId::new(session, &secrets.id, me, peer), &secrets.bob, x);
+
+        // The signer with the lower index adds this term and the other subtracts it (section 8.4).
         let term =
             reduce(TaggedHash::new("tally/v1/ecdsa/zero-share").field(&*secrets.zero).field(&session.0).finish().0);
+
         Ok(Begun { id: secrets.id, ots, extension, zero_share: if me.cmp(&peer).is_lt() { term } else { -term } })
     }
 
     /// Checks the peer's extension as Alice.
     ///
     /// INVARIANT: the lock is held from the question whether the pairing is alive until a failure has destroyed it.
-    /// Parallel sessions therefore cannot each test a guess about Δ.
+    /// Parallel sessions therefore cannot each test a guess about Δ (section 8.1, invariant 5).
     pub(crate) fn receive_extension(
         &self,
         session: &Digest,
@@ -152,8 +167,10 @@ impl Pairing {
     ) -> Result<AliceOts, Abort> {
         let mut state = self.state.lock();
         let secrets = state.secrets(peer)?;
+
         // With different pairings the extension would fail, and an honest peer would be blamed.
         Check::PairingId.require_public(peer, secrets.id.0 == *peer_id).inspect_err(|_| self.retire())?;
+
         let id = ExtensionId::new(session, &secrets.id, peer, me);
         extension::receive(&id, &secrets.alice, peer, message).inspect_err(|_| self.destroy_locked(&mut state))
     }
@@ -168,6 +185,7 @@ impl Pairing {
         self.retire();
     }
 
+    /// Makes later sessions use a new nonce. Sessions that already hold the pairing can continue.
     fn retire(&self) {
         self.is_retired.store(true, Ordering::SeqCst);
     }

@@ -14,6 +14,7 @@ const GAP: Limbs = [0x402d_a173_2fc9_bebf, 0x4551_2319_50b7_5fc4, 1, 0];
 /// Reduces `limbs + carry·2^256`, which must be below twice the order.
 #[inline(always)]
 pub(crate) fn reduce_once(limbs: Limbs, carry: bool) -> Scalar {
+    // Adding the gap modulo 2^256 subtracts the order. It overflows exactly if the limbs are at least the order.
     let (_, reaches_order) = add_limbs(limbs, GAP);
     let (reduced, _) = add_limbs(limbs, masked(GAP, u8::from(carry | reaches_order)));
     Scalar::from_uint_unchecked(U256::from_words(reduced))
@@ -40,6 +41,7 @@ pub(crate) fn sum_of_products<'a>(pairs: impl Iterator<Item = (&'a Scalar, &'a S
     for (a, b) in pairs {
         (sum, _) = add_limbs(sum, multiply_add(limbs(a), &limbs(b), [0; 4]));
     }
+
     // 2^256 is congruent to the gap. The three results are below 2^450, 2^324 and 2^256 + 2^197.
     let [a, b, c, d, high @ ..] = sum;
     let [a, b, c, d, high @ .., _] = multiply_add::<9>(GAP, &high, [a, b, c, d]);
@@ -54,6 +56,8 @@ fn multiply_add<const N: usize>(a: Limbs, b: &[u64], addend: Limbs) -> [u64; N] 
     let mut result = [0; N];
     let mut upper = addend;
     let mut output = result.iter_mut();
+
+    // Each limb of `b` finishes one limb of the result. `upper` holds the four limbs above the finished ones.
     for (factor, finished) in b.iter().zip(output.by_ref()) {
         let mut carry = 0;
         for (limb, a) in upper.iter_mut().zip(&a) {
@@ -62,6 +66,7 @@ fn multiply_add<const N: usize>(a: Limbs, b: &[u64], addend: Limbs) -> [u64; N] 
         *finished = upper[0];
         upper = [upper[1], upper[2], upper[3], carry];
     }
+
     output.zip(&upper).for_each(|(limb, upper)| *limb = *upper);
     result
 }

@@ -14,6 +14,7 @@ pub fn on_wiped_stack<T>(work: impl FnOnce() -> T) -> T {
     fn in_own_frame<T>(work: impl FnOnce() -> T) -> T {
         work()
     }
+
     let result = in_own_frame(work);
     zeroize::zeroize_stack::<STACK_WIPE_BYTES>();
     result
@@ -22,7 +23,7 @@ pub fn on_wiped_stack<T>(work: impl FnOnce() -> T) -> T {
 /// Returns its argument, which was computed from secrets but is public: a verdict, or part of a message to a peer.
 ///
 /// The value is read from a table. Valgrind, which tracks the flow of secrets in the constant-time check, reports this
-/// one access and treats the result as public. The check allows reports from this function and from nowhere else.
+/// one access and treats the result as public. The check allows reports from no other function of this crate.
 #[inline(never)]
 pub fn declassify(byte: u8) -> u8 {
     static ALL_BYTES: std::sync::LazyLock<Vec<u8>> = std::sync::LazyLock::new(|| (0..=u8::MAX).collect());

@@ -42,6 +42,7 @@ pub(crate) fn lagrange(me: PartyIndex, peers: impl Iterator<Item = PartyIndex>) 
         peers.map(abscissa).fold((Scalar::ONE, Scalar::ONE), |(numerator, denominator), x| {
             (numerator * x, denominator * (x - abscissa(me)))
         });
+
     // The indices are public.
     denominator.invert_vartime().into_option().map(|inverse| numerator * inverse)
 }

@@ -46,6 +46,7 @@ impl Hasher {
         let avx2 = Level::new().as_avx2()?;
         let mut words = key.0.as_chunks().0.iter().map(|bytes| u32::from_be_bytes(*bytes));
         let key = std::array::from_fn(|_| Word::splat(avx2, words.next().unwrap_or_default()));
+
         let initial = H.map(|word| Word::splat(avx2, word));
         let state = key.iter().zip(K).fold(initial, |state, (word, k)| round(state, *word + k));
         Some(Self { avx2, key, state })
@@ -62,12 +63,14 @@ impl Hasher {
             let word = |shift: u32| (rest >> shift) as u32;
             **words = [first, word(96), word(64), word(32), word(0), 0, 0, INPUT_BITS];
         }
+
         self.avx2.vectorize(
             #[inline(always)]
             || {
                 let mut w = [zero; 64];
                 w[..8].copy_from_slice(&self.key);
                 w[8..16].copy_from_slice(&transpose(lanes));
+
                 let mut hashes = [Parts::default(); LANES];
                 for part in 0..3 {
                     for (parts, words) in hashes.iter_mut().zip(transpose(self.compress(&mut w))) {
@@ -96,6 +99,7 @@ impl Hasher {
             }
             state = round(state, w[t] + *k);
         }
+
         for (word, initial) in state.iter_mut().zip(H) {
             *word += initial;
         }

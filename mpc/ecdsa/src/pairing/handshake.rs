@@ -65,7 +65,9 @@ impl Handshake {
         if !matches!(peer.stage, Stage::AwaitingOffer) {
             return Err(Check::Encoding.failed(from));
         }
+
         let (nonce, id) = Reader::whole(from, offer, |reader| Ok((reader.bytes()?, reader.bytes::<32>()?)))?;
+
         peer.stage = match &peer.offered {
             Some((own_id, pairing)) if own_id.0 == *id => Stage::Paired(pairing.clone()),
             Some(_) | None => {
@@ -102,8 +104,11 @@ impl Handshake {
     pub fn receive_setup(&mut self, from: PartyIndex, setup: &[u8]) -> Result<(), Abort> {
         let peer = self.peers.get_mut(&from).ok_or(Abort::Misuse)?;
         let Stage::AwaitingSetup(pairing) = &peer.stage else { return Err(Check::Encoding.failed(from)) };
+
+        // Later offers name the pairing only after the peer's setup has passed its checks.
         let id = on_wiped_stack(|| pairing.complete(from, setup))?;
         peer.generation.set_current(id, pairing.clone());
+
         peer.stage = Stage::Paired(pairing.clone());
         Ok(())
     }

@@ -79,10 +79,14 @@ impl Pairings {
     ) -> Handshake {
         let mut table = self.0.lock();
         let generation = |(party, name): (PartyIndex, &NodeName)| {
+            // An ended nonce is dropped before one is chosen. The key's new shares therefore never meet an older
+            // pairing, even if the periodic call of `forget_ended` has not happened yet.
             let peer = table.entry(name.clone()).or_default();
             peer.forget_ended(now, |reshared_keys| reshared_keys.contains(key));
+
             let Peer { generation, rate_limit } = peer;
             rate_limit.lock().set_time(now);
+
             let new = || {
                 let nonce = random_bytes(rng);
                 let rate_limit = rate_limit.clone();
@@ -91,6 +95,7 @@ impl Pairings {
             };
             (party, name.clone(), generation.get_or_insert_with(new).clone())
         };
+
         Handshake::new(me.clone(), peers.into_iter().map(generation))
     }
 
@@ -120,6 +125,7 @@ impl Peer {
         if self.generation.take_if(|old| is_outdated_by(&old.contents.lock().reshared_keys)).is_some() {
             self.rate_limit.lock().give_one();
         }
+
         self.generation.take_if(|old| old.has_ended(now));
     }
 }
@@ -144,7 +150,10 @@ impl Generation {
         if let Some((_, pairing)) = pairings.iter().find(|(nonce, _)| nonce == peer.nonce) {
             return Ok(pairing.clone());
         }
+
+        // Only a new nonce counts against the limit, and a refused one displaces no pairing.
         Check::PairingRate.require_public(party, self.rate_limit.lock().take())?;
+
         if pairings.len() == PAIRINGS_PER_NONCE {
             pairings.pop_front();
         }
