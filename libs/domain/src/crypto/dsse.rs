@@ -1,5 +1,5 @@
 //! DSSE envelopes. A signature covers the received bytes and their type, and is checked before the bytes are parsed
-//! (S-2.0).
+//! (invariant 2).
 //!
 //! Pre-authentication encoding: `"DSSEv1" SP len(type) SP type SP len(body) SP body` (DSSE protocol, v1.0.2).
 
@@ -25,7 +25,7 @@ pub fn content_digest(e: &Envelope) -> Digest {
 /// A public key that signs intents, votes or checkpoints.
 #[derive(Clone, PartialEq, Eq)]
 pub enum VerifyingKey {
-    /// Ed25519, checked strictly (no small-order or non-canonical points).
+    /// Ed25519, checked strictly: neither the key nor a signature's R has small order, and R and s are canonical.
     Ed25519(ed25519_dalek::VerifyingKey),
     /// ECDSA over P-256 with SHA-256.
     P256(p256::ecdsa::VerifyingKey),
@@ -52,6 +52,7 @@ impl VerifyingKey {
             return Err(BadVerifyingKey);
         }
         let bytes = hex::decode(hex_digits).map_err(|_| BadVerifyingKey)?;
+
         match kind {
             "ed25519" => Self::ed25519(&bytes),
             // Accept only tags 02 and 03. SEC1 has another encoding of the same point (05), and a key's encoding must
@@ -93,6 +94,9 @@ impl VerifyingKey {
         if e.payload_type != payload_type {
             return Err(BadSignature);
         }
+
+        // The signature covers the type, so a message of one type never passes as another. The envelope's own key ID is
+        // not signed, and plays no part.
         self.verify(&pae(&e.payload_type, &e.payload), &sole_signature.signature)
     }
 
@@ -112,6 +116,7 @@ impl VerifyingKey {
                 ("p256:", point.as_bytes())
             }
         };
+
         let digits = buffer.get_mut(..2 * bytes.len())?;
         hex::encode_to_slice(bytes, digits).ok()?;
         Some(read(prefix, std::str::from_utf8(digits).ok()?))
@@ -132,7 +137,6 @@ impl std::fmt::Debug for VerifyingKey {
 
 /// A private key that signs envelopes: a client's intent key, an approver's key, a node's boot key.
 pub enum SigningKey {
-    /// Ed25519.
     Ed25519(ed25519_dalek::SigningKey),
     /// ECDSA over P-256 with SHA-256, deterministic nonce (RFC 6979), low s.
     P256(p256::ecdsa::SigningKey),
@@ -154,6 +158,7 @@ impl SigningKey {
         let (kind, digits) = std::str::from_utf8(line).ok()?.trim_end_matches(['\n', '\r']).split_once(':')?;
         let mut secret = Zeroizing::new([0_u8; 32]);
         hex::decode_to_slice(digits, secret.as_mut_slice()).ok()?;
+
         match kind {
             "ed25519" => Some(Self::ed25519(&secret)),
             "p256" => Self::p256(&secret),

@@ -11,6 +11,7 @@ pub(super) fn verify(key: &p256::ecdsa::VerifyingKey, digest: &[u8], signature: 
     if parsed_signature.normalize_s() != parsed_signature {
         return Err(BadSignature);
     }
+
     let digest = Digest::import_less_safe(digest, &SHA256).map_err(|_| BadSignature)?;
     let point = key.to_sec1_point(false);
     let key = UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, point.as_bytes());

@@ -45,9 +45,11 @@ impl Point {
 
     /// Checks a signature with a low s over a digest of at most 48 bytes.
     pub(super) fn verify(&self, digest: &[u8], signature: &[u8]) -> Result<(), BadSignature> {
+        // A high s is a second encoding of the same signature.
         if low_s(signature)? != signature {
             return Err(BadSignature);
         }
+
         // ECDSA reads the digest as a number, so leading zeros change nothing.
         let number = U384::try_from_be_slice(digest).ok_or(BadSignature)?;
         let digest = Digest::import_less_safe(&number.to_be_bytes::<BYTES>(), &SHA384).map_err(|_| BadSignature)?;

@@ -99,10 +99,15 @@ impl Verifier {
         signature: &[u8; 64],
     ) -> bool {
         let Some(equation) = Equation::new(key, message, signature) else { return false };
+
+        // The whole equation is compared, so another signature in the same slot cannot vouch for this one.
         if self.recent.lock().get(equation.slot()) == Some(&Some(equation)) {
             return true;
         }
+
         let Some(point) = self.solve(&equation, decode) else { return false };
+
+        // Only a valid signature reaches the caches. An invalid one can neither displace an entry nor earn a table.
         if let Some(slot) = self.recent.lock().get_mut(equation.slot()) {
             *slot = Some(equation);
         }
@@ -113,6 +118,7 @@ impl Verifier {
     /// Does the arithmetic. Returns the key's point if the signature is valid.
     fn solve(&self, equation: &Equation, decode: impl FnOnce() -> Option<EdwardsPoint>) -> Option<EdwardsPoint> {
         let Equation { key, s, k, .. } = equation;
+
         // INVARIANT: only a key with a valid signature gets a table, so it has passed the check of its order below.
         let (point, right_side) = if let Some(table) = self.busy_keys.table(key) {
             (table.point(), BASE_TABLE.multiply(s)? - table.multiply(k)?)
@@ -120,6 +126,7 @@ impl Verifier {
             let point = decode().filter(|point| !point.is_small_order())?;
             (point, EdwardsPoint::vartime_double_scalar_mul_basepoint(k, &-point, s))
         };
+
         equation.holds_for(right_side).then_some(point)
     }
 }

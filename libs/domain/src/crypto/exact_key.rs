@@ -33,7 +33,6 @@ impl ExactPublicKey {
         &self.key
     }
 
-    /// The scheme.
     pub fn scheme(&self) -> ExactHsmScheme {
         self.exact.scheme()
     }

@@ -66,7 +66,6 @@ impl HsmPublicKey {
         if keys.is_empty() { Err(BadPublicKey) } else { Ok(keys) }
     }
 
-    /// The scheme.
     pub fn scheme(&self) -> ExactHsmScheme {
         self.scheme
     }
@@ -85,7 +84,6 @@ impl HsmPublicKey {
         spki::pem(&self.to_spki())
     }
 
-    /// Its parts.
     pub fn parts(&self) -> Parts {
         match &self.key {
             Key::Curve256(key) => key.parts(),

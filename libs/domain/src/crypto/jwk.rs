@@ -20,6 +20,7 @@ impl HsmPublicKey {
             Algorithm::Ed25519 => "Ed25519",
             Algorithm::Rsa(..) => "",
         };
+
         match self.parts() {
             Parts::Point { x, y } => {
                 BTreeMap::from([("crv", curve.into()), ("kty", "EC".into()), ("x", text(&x)), ("y", text(&y))])

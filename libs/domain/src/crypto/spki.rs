@@ -54,9 +54,9 @@ pub enum PublicKey {
 pub enum Parts {
     /// Coordinates of a point: 32 bytes each, or 48 for P-384.
     Point {
-        /// x
+        /// Big-endian, with leading zeros.
         x: Vec<u8>,
-        /// y
+        /// Encoded like `x`.
         y: Vec<u8>,
     },
     /// The 32 bytes of Ed25519.
@@ -129,7 +129,6 @@ impl PublicKey {
         }
     }
 
-    /// Its scheme.
     pub fn scheme(&self) -> HsmScheme {
         match self {
             Self::P256(_) => HsmScheme::EcdsaP256,
@@ -154,7 +153,6 @@ impl PublicKey {
         pem(&self.to_spki())
     }
 
-    /// Its parts.
     pub fn parts(&self) -> Parts {
         let point = |sec1: &[u8]| {
             let (x, y) = sec1.get(1..).unwrap_or_default().split_at_checked(32).unwrap_or_default();
@@ -185,6 +183,7 @@ impl PublicKey {
         if !matches!(self, Self::Ed25519(_)) && to_sign.len() != 32 {
             return Err(BadSignature);
         }
+
         match self {
             Self::P256(key) => ecdsa_p256::verify(key, to_sign, signature),
             Self::Secp256k1(key) => {
@@ -221,6 +220,7 @@ pub(super) fn rsa_key(modulus: &[u8], length: usize) -> Result<Box<rsa::RsaPubli
     if !has_size || !is_odd {
         return Err(BadPublicKey);
     }
+
     let key = rsa::RsaPublicKey::new(rsa::BigUint::from_bytes_be(modulus), rsa::BigUint::from(65_537_u32));
     key.map(Box::new).map_err(|_| BadPublicKey)
 }
@@ -230,11 +230,13 @@ pub(super) fn rsa_spki(modulus: &[u8]) -> Vec<u8> {
     const INTEGER: u8 = 0x02;
     const BIT_STRING: u8 = 0x03;
     const SEQUENCE: u8 = 0x30;
+
     // With a modulus of 2048 bits or more, every length takes two bytes.
     let element = |tag: u8, first: &[u8], second: &[u8]| {
         let [.., high, low] = (first.len() + second.len()).to_be_bytes();
         [&[tag, 0x82, high, low], first, second].concat()
     };
+
     let key = element(SEQUENCE, &element(INTEGER, &[0], modulus), &RSA_EXPONENT);
     element(SEQUENCE, &RSA_ALGORITHM, &element(BIT_STRING, &[0], &key))
 }

@@ -26,13 +26,11 @@ pub const KEY_TYPE: &str = "application/vnd.tally.key.v1+protobuf";
 pub struct KeyRecord {
     /// The cluster that created the key.
     pub cluster: ClusterId,
-    /// Its name.
     pub name: KeyName,
     /// The tenant whose request created the key.
     pub tenant: Tenant,
     /// The ID of the request that created the key.
     pub request_id: RequestId,
-    /// Its scheme.
     pub scheme: Scheme,
     /// Its one purpose.
     pub purpose: Purpose,
@@ -108,11 +106,14 @@ impl KeyRecord {
     fn from_body(b: KeyRecordBody) -> Option<Self> {
         let threshold = Threshold::new(b.t, b.n).ok()?;
         let n = usize::from(threshold.n());
+
+        // A party index is a position in these lists, so each has n entries, and no node has two positions.
         let participants = b.participants.iter().map(|p| NodeName::parse(p).ok()).collect::<Option<Vec<NodeName>>>()?;
         let distinct: BTreeSet<_> = participants.iter().collect();
         if participants.len() != n || distinct.len() != n || b.public_shares.len() != n {
             return None;
         }
+
         let scheme = Scheme::from_number(b.scheme)?;
         Some(Self {
             cluster: ClusterId::parse(&b.cluster).ok()?,
@@ -174,8 +175,8 @@ impl KeyRecord {
         self.participants.get(usize::from(party.get()) - 1)
     }
 
-    /// The AAD that binds an encrypted share to its node and to the key's record, which includes the epoch (S-4.1).
-    /// Fields are length-prefixed.
+    /// The AAD that binds an encrypted share to its node and to the key's record, which includes the epoch
+    /// (invariant 12). Fields are length-prefixed.
     pub fn share_aad(&self, node: &NodeName) -> Digest {
         crate::base::digest::TaggedHash::new("tally/v1/share-aad")
             .field(&self.to_bytes())
@@ -210,6 +211,9 @@ impl KeyCertificate {
             }
             record = Some(r);
         }
+
+        // A majority is not enough. Only equal records from all n holders show that each has a share of the same key
+        // (invariant 13).
         let record = record.ok_or(BadSignedMessage::Malformed)?;
         let expected: BTreeSet<_> = record.participants.iter().cloned().collect();
         if expected == signers { Ok(record) } else { Err(BadSignedMessage::Malformed) }

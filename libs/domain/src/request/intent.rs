@@ -1,8 +1,8 @@
 //! Intents: a client's request as a deterministic protobuf body, signed in a DSSE envelope and read strictly.
 //!
 //! Strict means: the signature is checked over the received bytes first; then the body must decode, and encoding it
-//! again must give the same bytes. prost drops unknown fields silently; this comparison refuses them (S-2.2 step 1).
-//! The body has no map and no float, so it has one encoding.
+//! again must give the same bytes (invariant 2). prost drops unknown fields silently; this comparison refuses them
+//! (S-2.2 step 1). The body has no map and no float, so it has one encoding.
 
 mod actions;
 mod asking;
@@ -41,7 +41,6 @@ pub const NOTE_MAX_BYTES: usize = 256;
 pub struct Intent {
     /// Sixteen random bytes. Within the tenant, the id stays bound to this intent's digest for ever.
     pub request_id: RequestId,
-    /// Tenant of the request.
     pub tenant: Tenant,
     /// The client that signed the intent.
     pub client: ClientId,
@@ -62,7 +61,7 @@ pub struct Intent {
     pub detached: Option<ContentRef>,
     /// The purpose that the client expects the key to have.
     pub purpose: Purpose,
-    /// Not valid before.
+    /// The first moment at which the intent is valid.
     pub not_before: UnixMillis,
     /// Not valid from this moment on.
     pub expires_at: UnixMillis,
@@ -83,7 +82,6 @@ pub struct Intent {
 /// Specification of a new threshold key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KeySpec {
-    /// Scheme of the key.
     pub scheme: Scheme,
     /// How many nodes sign (t) and how many hold shares (n).
     pub threshold: Threshold,
@@ -121,12 +119,15 @@ fn detached(body: &IntentBody) -> Result<Option<ContentRef>, BadIntent> {
     if body.content_sha256.is_empty() && body.content_size == 0 {
         return Ok(None);
     }
+
     // Of the exact actions only `sign_transaction` may be detached, which `Intent::attach` checks.
     let may_be_detached = |kind: ContentKind| {
         kind == ExactAction::KIND || kind.payload().and_then(PayloadKind::detachable_since).is_some()
     };
     let detachable =
         body.action == Action::Sign.number() && ContentKind::from_number(body.kind).is_some_and(may_be_detached);
+
+    // An intent has either its content or the hash of it. With both, the signature would cover two contents.
     let sha256 = Digest::from_slice(&body.content_sha256).filter(|_| detachable && body.content.is_empty());
     let sha256 = sha256.ok_or(BadIntent::Field { field: "content_sha256" })?;
     ContentRef::new(sha256, body.content_size).map(Some).ok_or(BadIntent::Field { field: "content_size" })
@@ -150,6 +151,8 @@ impl Intent {
         if envelope.encoded_len() > ENVELOPE_MAX_BYTES {
             return Err(BadIntent::Oversized);
         }
+
+        // The payload reaches the parser only after its signature has passed (invariant 2).
         key.verify_envelope(envelope, PAYLOAD_TYPE)?;
         Self::from_body(decode_canonical(&envelope.payload)?)
     }
@@ -162,6 +165,7 @@ impl Intent {
         if envelope.encoded_len() > ENVELOPE_MAX_BYTES {
             return Err(BadIntent::Oversized);
         }
+
         let body: IntentBody = decode_canonical(&envelope.payload)?;
         ClientId::parse(&body.client).map_err(|_| BadIntent::Field { field: "client" })
     }
@@ -224,9 +228,13 @@ impl Intent {
     /// # Errors
     /// [`BadIntent::Field`] unless it has the hash and the size that the intent names, and may be detached.
     pub fn attach(self, content: Vec<u8>) -> Result<Self, BadIntent> {
+        // The client has signed only the hash and the size, so they are compared before the content is parsed
+        // (invariant 2).
         if !self.detached.is_some_and(|content_ref| content_ref.matches(&content)) {
             return Err(BadIntent::Field { field: "content_sha256" });
         }
+
+        // The name of an exact action is part of the content, so it could not be checked when the intent was read.
         let intent = Self { content, ..self };
         let is_other_action = intent.kind == ExactAction::KIND && intent.transaction().is_none();
         if is_other_action { Err(BadIntent::Field { field: "content" }) } else { Ok(intent) }
@@ -234,9 +242,12 @@ impl Intent {
 
     fn from_body(b: IntentBody) -> Result<Self, BadIntent> {
         let field = |field| move || BadIntent::Field { field };
+
         if b.note.len() > NOTE_MAX_BYTES || b.note.chars().any(char::is_control) {
             return Err(BadIntent::Field { field: "note" });
         }
+
+        // Only a signing request can carry attestations or ask for approval.
         let attestations_allowed = b.attestations.is_empty() || b.action == Action::Sign.number();
         if !attestations_allowed || !source::are_well_formed(&b.attestations) {
             return Err(BadIntent::Field { field: "statements" });
@@ -244,6 +255,7 @@ impl Intent {
         if b.ask_approval && b.action != Action::Sign.number() {
             return Err(BadIntent::Field { field: "ask_approval" });
         }
+
         let intent = Self {
             detached: detached(&b)?,
             request_id: RequestId::from_slice(&b.request_id).ok_or_else(field("request_id"))?,
@@ -263,6 +275,7 @@ impl Intent {
             cluster: ClusterId::parse(&b.cluster).map_err(|_| BadIntent::Field { field: "cluster" })?,
             statements: b.attestations,
         };
+
         Ok(if b.ask_approval { intent.ask_approval() } else { intent })
     }
 }

@@ -1,5 +1,9 @@
 //! Votes and quorum certificates. A certificate holds the votes of the whole signer set S and, if a limit applies, of a
-//! quorum of all voters. A signer never votes twice in one attempt, and stores its vote before sending it.
+//! quorum of all voters. A signer never votes twice in one attempt (invariant 7), and stores its vote before sending it
+//! (invariant 5). Section 10 of the specification has the voting rules.
+//!
+//! This module verifies a finished certificate against the roster. It does not know the key, so the caller must check
+//! that S consists of t of the key's holders, and that the body is for the expected request.
 
 mod home;
 
@@ -29,9 +33,7 @@ pub const ABANDON_TYPE: &str = "application/vnd.tally.abandon.v1+protobuf";
 /// The content of a vote. All votes in a quorum certificate must have byte-identical content.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VoteBody {
-    /// Tenant of the request.
     pub tenant: Tenant,
-    /// The request.
     pub request_id: RequestId,
     /// Digest of the client's intent.
     pub intent_digest: Digest,
@@ -41,8 +43,9 @@ pub struct VoteBody {
     pub signers: Vec<NodeName>,
     /// The digest to be signed.
     pub digest: Digest,
-    /// Identifies the session's signing nonces: a hash of the presignature's R or of the FROST commitment list, with
-    /// S and the session id. A vote binds it to `digest`, so a second use needs a second certificate (S-3.4).
+    /// Identifies the session's one-time material: a hash of the signers' nonce commitments, with S and the session id
+    /// (sections 8.4 and 9.3 of the specification). The legacy ECDSA engine hashes R instead of commitments. A vote
+    /// binds it to `digest`, so a second use needs a second certificate (invariant 6).
     pub nonce_binding: Digest,
     /// Session id. It commits to everything else that the session is bound to (S-3.19).
     pub session: Digest,
@@ -88,6 +91,7 @@ impl VoteBody {
     /// [`BadSignedMessage::Malformed`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadSignedMessage> {
         let b: SigningVoteBody = decode_canonical(bytes).map_err(|_| BadSignedMessage::Malformed)?;
+
         let digest = |d: &[u8]| Digest::from_slice(d).ok_or(BadSignedMessage::Malformed);
         let exclusion_key = Some(b.exclusion_key.as_slice())
             .filter(|exclusion_key| !exclusion_key.is_empty())
@@ -97,6 +101,7 @@ impl VoteBody {
             [] => None,
             bytes => Some(Reservations::from_bytes(bytes).map_err(|_| BadSignedMessage::Malformed)?),
         };
+
         Ok(Self {
             tenant: Tenant::parse(&b.tenant).map_err(|_| BadSignedMessage::Malformed)?,
             request_id: RequestId::from_slice(&b.request_id).ok_or(BadSignedMessage::Malformed)?,
@@ -172,13 +177,21 @@ impl QuorumCertificate {
         open_vote: impl FnMut(&SignedMessage) -> Result<(NodeName, VoteBody), BadSignedMessage>,
     ) -> Result<VoteBody, BadCertificate> {
         let (body, voters) = self.verify_session_votes(open_vote)?;
+
+        // Without a limit, the voters are exactly S (section 10.2 of the specification).
         if body.reservations.is_none() {
             return require_exact_signer_set(body, &voters);
         }
+
+        // A quorum does not replace any member of S. Only a member's own vote binds its one-time material to this
+        // digest (invariant 6).
         let signers: BTreeSet<_> = body.signers.iter().cloned().collect();
         if signers.len() != body.signers.len() || !signers.is_subset(&voters) {
             return Err(BadCertificate::SignerSetMismatch);
         }
+
+        // Two signer sets may have only a malicious node in common. Two quorums also have an honest one that remembers
+        // its votes, so no part of a budget is granted twice (invariant 19).
         if Quorum::for_roster(roster).is_reached_by(&voters) { Ok(body) } else { Err(BadCertificate::TooFew) }
     }
 
@@ -223,15 +236,19 @@ impl QuorumCertificate {
         let mut voters = BTreeSet::new();
         for vote in &self.votes {
             let (voter, body) = open_vote(vote)?;
+
+            // The voter is the node whose boot key has signed, so a node cannot count twice by restarting.
             if !voters.insert(voter) {
                 return Err(BadCertificate::SignerSetMismatch);
             }
+
             match &first {
                 None => first = Some(body),
                 Some(f) if *f == body => {}
                 Some(_) => return Err(BadCertificate::Differ),
             }
         }
+
         first.map(|body| (body, voters)).ok_or(BadCertificate::SignerSetMismatch)
     }
 }
@@ -254,9 +271,7 @@ fn require_exact_signer_set(body: VoteBody, voters: &BTreeSet<NodeName>) -> Resu
 /// signatures of all t members, so one promise ends the attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Abandonment {
-    /// Tenant of the request.
     pub tenant: Tenant,
-    /// The request.
     pub request_id: RequestId,
     /// The attempt that will never complete.
     pub attempt: Attempt,
@@ -279,6 +294,7 @@ impl Abandonment {
     /// [`BadSignedMessage`].
     pub fn verify(message: &SignedMessage, roster: &Roster) -> Result<(NodeName, Self), BadSignedMessage> {
         let (cert, bytes) = message.open(ABANDON_TYPE, roster)?;
+
         let b: AbandonBody = decode_canonical(bytes).map_err(|_| BadSignedMessage::Malformed)?;
         let abandonment = Self {
             tenant: Tenant::parse(&b.tenant).map_err(|_| BadSignedMessage::Malformed)?,

@@ -44,8 +44,11 @@ impl BusyKeys {
         if !self.0.lock().count_use(key) {
             return;
         }
+
         // The lock is not held, so that other threads keep verifying.
         let table = Arc::new(Table::new(point));
+
+        // Other threads may have added tables meanwhile.
         let mut state = self.0.lock();
         if state.tables.len() < TABLES_MAX {
             state.tables.insert(*key, table);
@@ -61,9 +64,11 @@ impl State {
             self.tables.retain(|key, _| uses_by_key.get(key).is_some_and(|uses| *uses >= USES_TO_KEEP));
             self.uses = 0;
         }
+
         self.uses += 1;
         let uses = self.uses_by_key.entry(*key).or_default();
         *uses += 1;
+
         *uses == USES_TO_BUILD && self.tables.len() < TABLES_MAX && !self.tables.contains_key(key)
     }
 }

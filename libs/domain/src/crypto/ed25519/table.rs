@@ -31,6 +31,7 @@ impl Table {
             unit = multiple + multiple;
             row
         };
+
         Self { point, rows: (0..ROWS).map(next_row).collect() }
     }
 
@@ -42,6 +43,7 @@ impl Table {
     /// outside the subgroup of prime order. Returns `None` only for an unreduced scalar.
     pub(super) fn multiply(&self, scalar: &Scalar) -> Option<EdwardsPoint> {
         let identity = EdwardsPoint::identity();
+
         let mut digits = [(&identity, false); ROWS];
         let mut carry = false;
         for ((row, byte), digit) in self.rows.iter().zip(scalar.as_bytes()).zip(&mut digits) {
@@ -53,11 +55,13 @@ impl Table {
                 *digit = (row.get(column)?, carry);
             }
         }
+
         // Most entries are not in the processor's cache. It overlaps the misses only in a loop that does nothing else.
         let mut terms = [identity; ROWS];
         for (term, (entry, _)) in terms.iter_mut().zip(&digits) {
             *term = **entry;
         }
+
         let mut sum = identity;
         for (term, (_, is_negative)) in terms.iter().zip(&digits) {
             if *is_negative { sum -= term } else { sum += term }

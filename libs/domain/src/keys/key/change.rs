@@ -78,7 +78,6 @@ impl ShareChange {
 pub struct ShareChangeParams {
     /// The epoch that the client last saw. Of two requests from the same epoch, only one is carried out.
     pub from: Epoch,
-    /// The requested change.
     pub change: ShareChange,
 }
 
@@ -112,6 +111,8 @@ impl ShareChangeParams {
             };
             Some(Self { from: Epoch(from), change })
         };
+
+        // Encoding the result again refuses repeated or unsorted names, and fields that this action does not use.
         read().filter(|params| params.to_bytes() == bytes).ok_or_else(|| Refusal::malformed("content"))
     }
 }
@@ -119,7 +120,6 @@ impl ShareChangeParams {
 /// The nodes that hold the shares of one epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Holders {
-    /// The t-of-n threshold.
     pub threshold: Threshold,
     /// The holders, ordered by party index.
     pub nodes: Vec<NodeName>,
@@ -146,7 +146,6 @@ pub fn join_names<'a>(nodes: impl IntoIterator<Item = &'a NodeName>) -> String {
 /// A change of shares, as presented to policy rules and approvers.
 #[derive(Debug, Clone)]
 pub struct ChangeFacts {
-    /// The request parameters.
     pub params: ShareChangeParams,
     /// The key before the change.
     pub key: KeyFacts,

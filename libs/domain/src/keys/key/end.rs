@@ -143,9 +143,7 @@ impl RetirementState {
 /// A vote to retire or destroy a key. Its bytes are the request's result, and are identical at every node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RetirementVote {
-    /// The cluster.
     pub cluster: ClusterId,
-    /// The key.
     pub key: KeyName,
     /// [`key_digest`] of the key's record. A node erases no other key of this name.
     pub record: Digest,
@@ -225,6 +223,8 @@ impl RetirementCertificate {
     /// [`BadSignedMessage`].
     pub fn verify(&self, roster: &Roster) -> Result<RetirementVote, BadSignedMessage> {
         let unverified_vote = self.unverified_vote()?;
+
+        // The first vote only serves for comparison. It is returned after the loop has verified it with all others.
         let mut voters = BTreeSet::new();
         for message in &self.votes {
             let (voter, vote) = RetirementVote::verify(message, roster)?;
@@ -232,6 +232,7 @@ impl RetirementCertificate {
                 return Err(BadSignedMessage::Malformed);
             }
         }
+
         if voters.len() >= Self::votes_needed(roster) { Ok(unverified_vote) } else { Err(BadSignedMessage::Malformed) }
     }
 

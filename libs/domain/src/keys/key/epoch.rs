@@ -73,11 +73,16 @@ impl EpochCertificate {
     /// [`BadSignedMessage`].
     pub fn verify(&self, roster: &Roster) -> Result<EpochVote, BadSignedMessage> {
         let unverified_vote = self.unverified_vote().ok_or(BadSignedMessage::Malformed)?;
+
+        // The first vote only serves for comparison. It is verified here with all others.
         let voter = |message| match EpochVote::verify(message, roster)? {
             (voter, vote) if vote == unverified_vote => Ok(voter),
             _ => Err(BadSignedMessage::Malformed),
         };
         let voters = self.votes.iter().map(voter).collect::<Result<BTreeSet<_>, _>>()?;
+
+        // A node erases its old share when it sees this certificate. The quorum's votes are therefore not enough: every
+        // new holder must also have signed the same record (section 10.5 of the specification).
         let is_quorum = voters.len() == self.votes.len() && voters.len() >= Quorum::for_roster(roster).votes();
         if is_quorum && self.holders.verify(roster)? == unverified_vote.record {
             Ok(unverified_vote)

@@ -31,7 +31,6 @@ const POINT_MAX_BYTES: usize = 33;
 
 /// Why a file of an import cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs, reason = "each message says what its variant and its fields are")]
 #[non_exhaustive]
 pub enum BadImport {
     #[error(transparent)]
@@ -65,11 +64,9 @@ pub enum BadImport {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ImportTarget {
-    /// The cluster.
     pub cluster: ClusterId,
     /// The tenant that will own the key.
     pub tenant: Tenant,
-    /// The key's name.
     pub name: KeyName,
     /// The scheme, threshold and purpose.
     pub spec: KeySpec,
@@ -201,11 +198,13 @@ impl ImportParams {
 
     fn from_body(body: ImportKeyBody) -> Option<Self> {
         let target = ImportTarget::from_body(body.target.as_ref()?)?;
+
         let n = target.holders.len();
         let are_short = body.public_shares.iter().chain([&body.public_key]).all(|point| point.len() <= POINT_MAX_BYTES);
         if !are_short || body.public_shares.len() != n || body.one_time_keys.len() != n {
             return None;
         }
+
         Some(Self {
             target,
             public_key: body.public_key,
@@ -239,10 +238,12 @@ impl SplitFile {
     pub fn parse(file: &[u8]) -> Result<Self, BadImport> {
         let body: SplitFileBody = armor::SPLIT.read(file)?;
         let params = body.key.and_then(ImportParams::from_body).ok_or(BadImport::Damaged)?;
+
         let are_short = body.shares.iter().all(|share| share.len() <= ENCRYPTED_SHARE_MAX_BYTES);
         if !are_short || body.shares.len() != params.target.holders.len() {
             return Err(BadImport::Damaged);
         }
+
         Ok(Self { params, shares: body.shares })
     }
 

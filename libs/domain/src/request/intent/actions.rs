@@ -78,7 +78,6 @@ macro_rules! table {
         }
 
         impl ActionKind {
-            /// Every action.
             pub const ALL: &[Self] = &[$(Self::$plain,)+ $(Self::$exact,)+];
 
             /// The actions that an intent names in its content.
@@ -160,7 +159,6 @@ impl ActionKind {
         self.row().category
     }
 
-    /// What the action does.
     pub fn effect(self) -> Effect {
         self.row().effect
     }

@@ -15,19 +15,12 @@ use crate::request::transaction::TransactionContent;
 /// The kind of content that a key signs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PayloadKind {
-    /// [`ContentKind::EvmTransaction`].
     EvmTransaction,
-    /// [`ContentKind::TypedData`].
     TypedData,
-    /// [`ContentKind::Iso20022`].
     Iso20022,
-    /// [`ContentKind::Message`].
     Message,
-    /// [`ContentKind::PersonalMessage`].
     PersonalMessage,
-    /// [`ContentKind::RawDigest`].
     RawDigest,
-    /// [`ContentKind::RawDigests`].
     RawDigests,
     /// Content that can only be read together with the key's own addresses.
     Wallet(WalletFormat),
@@ -213,9 +206,11 @@ impl Intent {
         if self.kind != ExactAction::KIND {
             return None;
         }
+
         let whole = |(action, kind)| Some((kind, self.exact_content(action).ok()?.len()));
         let transaction = self.transaction().map(|transaction| (transaction.kind(), transaction.payload().len()));
         let (kind, length) = transaction.or_else(|| EXACT_PAYLOADS.into_iter().find_map(whole))?;
+
         // The payload is the last field of the encoding.
         Some((kind, self.content.get(self.content.len().checked_sub(length)?..)?))
     }
@@ -228,6 +223,7 @@ impl Intent {
         if self.action != action {
             return Err(Refusal::malformed("action"));
         }
+
         let is_params = action.order_kind() == Some(self.kind) && self.path.is_root() && self.chain.is_empty();
         if is_params { Ok(&self.content) } else { Err(Refusal::malformed("kind")) }
     }

@@ -94,6 +94,7 @@ impl Intent {
     pub fn exact_content(&self, action: ExactAction) -> Result<Vec<u8>, Refusal> {
         let exact = self.exact().filter(|exact| self.action == action.category && exact.action == action.name);
         let exact = exact.ok_or_else(|| Refusal::malformed("action"))?;
+
         let has_valid_path_and_chain = self.action == Action::Sign || (self.path.is_root() && self.chain.is_empty());
         if has_valid_path_and_chain { Ok(exact.content) } else { Err(Refusal::malformed("kind")) }
     }
@@ -102,6 +103,7 @@ impl Intent {
         if self.kind != ExactAction::KIND {
             return None;
         }
+
         let exact: ExactContent = decode_canonical(&self.content).ok()?;
         let has_valid_chars = exact.action.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_');
         (has_valid_chars && (1..=NAME_MAX_BYTES).contains(&exact.action.len())).then_some(exact)

@@ -18,9 +18,7 @@ use crate::limits::reservation::Reservations;
 /// A task that one node does alone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HomeTask {
-    /// Tenant of the request.
     pub tenant: Tenant,
-    /// The request.
     pub request_id: RequestId,
     /// Digest of the client's intent.
     pub intent_digest: Digest,
@@ -57,6 +55,7 @@ impl HomeTask {
             approvals: self.approvals.clone(),
             exclusion_key: self.exclusion_key,
         };
+
         let [nonce_binding, session] = placeholder_bindings(&body, &self.home);
         VoteBody { nonce_binding, session, ..body }
     }
@@ -92,14 +91,17 @@ impl QuorumCertificate {
     /// [`BadCertificate`].
     pub fn open_home(&self, roster: &Roster) -> Result<(VoteBody, NodeName), BadCertificate> {
         let (body, voters) = self.verify_votes(|vote| super::open_vote(vote, roster))?;
+
         let home = body.home().cloned().ok_or(BadCertificate::OtherKind)?;
         if !voters.contains(&home) {
             return Err(BadCertificate::SignerSetMismatch);
         }
+
         // Other nodes vote on a task only where a limit applies.
         if body.reservations.is_none() || !Quorum::for_roster(roster).is_reached_by(&voters) {
             return Err(BadCertificate::TooFew);
         }
+
         Ok((body, home))
     }
 }

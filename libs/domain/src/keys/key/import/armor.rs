@@ -46,9 +46,11 @@ impl Armor {
         if file.len() > FILE_MAX_BYTES {
             return Err(BadImport::TooLarge);
         }
+
         let text = text::read(file)?;
         let begin = format!("-----BEGIN {}-----", self.label);
         let (_, rest) = text.split_once(&begin).ok_or(BadImport::OtherFile { expected: self.description })?;
+
         let decode = || {
             let (body, after) = rest.split_once(&format!("-----END {}-----", self.label))?;
             let bytes = BASE64_STANDARD.decode(body.split_whitespace().collect::<String>()).ok()?;

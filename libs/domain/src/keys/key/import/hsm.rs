@@ -23,11 +23,9 @@ const WRAPPED_BYTES: RangeInclusive<usize> = 56..=4096;
 /// The name and parameters that an imported HSM key will have.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HsmImportTarget {
-    /// The cluster.
     pub cluster: ClusterId,
     /// The tenant that will own the key.
     pub tenant: Tenant,
-    /// The key's name.
     pub name: KeyName,
     /// The scheme, purpose and home node.
     pub spec: ExactHsmKeySpec,
@@ -36,7 +34,6 @@ pub struct HsmImportTarget {
 /// The public half of the one-time key that an HSM has generated for one import.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HsmImportRequest {
-    /// The import.
     pub target: HsmImportTarget,
     /// The RSA modulus, big-endian. The exponent is 65537.
     pub modulus: Vec<u8>,
@@ -144,7 +141,6 @@ impl HsmImportParams {
 pub struct WrappedKeyFile {
     /// The request for which the key was wrapped.
     pub request: HsmImportRequest,
-    /// The public key.
     pub public_key: HsmPublicKey,
     /// A fresh AES-256 key, encrypted to the one-time key.
     pub carrier: Vec<u8>,
@@ -162,9 +158,12 @@ impl WrappedKeyFile {
         let request = request.and_then(HsmImportRequest::from_body).ok_or(BadImport::Damaged)?;
         let public_key =
             HsmPublicKey::from_spki(request.target.spec.scheme, &public_key).map_err(|_| BadImport::Damaged)?;
+
+        // An RSA ciphertext has the length of the modulus.
         if carrier.len() != request.modulus.len() || !WRAPPED_BYTES.contains(&wrapped.len()) {
             return Err(BadImport::Damaged);
         }
+
         Ok(Self { request, public_key, carrier, wrapped })
     }
 

@@ -23,9 +23,7 @@ const ID_DIGITS_MIN: usize = 32;
 /// The public half of the encryption key that a node has generated for one import.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OneTimeKey {
-    /// The import.
     pub target: ImportTarget,
-    /// The node.
     pub node: NodeName,
     /// An RSA public key, as a SubjectPublicKeyInfo in DER.
     pub public_key: Vec<u8>,
@@ -113,12 +111,15 @@ impl ImportRequest {
     /// [`BadImport::MissingKey`], [`BadImport::MixedKeys`]; [`BadImport::Holders`] without any key.
     pub fn new(mut keys: Vec<OneTimeKey>) -> Result<Self, BadImport> {
         let target = keys.first().ok_or(BadImport::Holders)?.target.clone();
+
+        // If every holder has a key and there are as many keys as holders, each has exactly one.
         if let Some(node) = target.holders.iter().find(|node| keys.iter().all(|key| key.node != **node)) {
             return Err(BadImport::MissingKey { node: node.clone() });
         }
         if keys.len() != target.holders.len() || keys.iter().any(|key| key.target != target) {
             return Err(BadImport::MixedKeys);
         }
+
         keys.sort_by_key(|key| target.position(&key.node));
         Ok(Self { target, keys })
     }
@@ -178,6 +179,8 @@ impl ImportRequest {
             }
             unconfirmed.retain(|key| !has_this_id(key));
         }
+
+        // Counting the IDs would not do, because the same ID can be given twice.
         match unconfirmed.first() {
             Some(key) => Err(BadImport::Unconfirmed { node: key.node.clone() }),
             None => Ok(ConfirmedRequest(self)),
@@ -196,7 +199,6 @@ pub(super) fn id_digits(typed: &str) -> Option<String> {
 pub struct ConfirmedRequest<'a>(&'a ImportRequest);
 
 impl ConfirmedRequest<'_> {
-    /// The request.
     pub fn request(&self) -> &ImportRequest {
         self.0
     }
