@@ -4,6 +4,7 @@ use super::Outcome;
 use crate::curve::{encode_scalar, times_generator};
 use crate::keygen::{AwaitingCommitments, AwaitingOpenings, Dealer, share_commitment};
 use crate::tests::rounds::{BYSTANDER, CHEATER, Fate, Round, SESSION, VICTIM, party, start_keygen};
+use crate::{Abort, Check};
 use k256::Scalar;
 
 /// The offset of the share in a body of round 2.
@@ -117,4 +118,16 @@ pub fn lower_threshold() -> Outcome {
 
 pub fn share_of_zero() -> Outcome {
     with_joint_polynomial([Scalar::from(u32::from(CHEATER)), -ONE])
+}
+
+#[test]
+fn the_last_echo_is_compared_before_the_first_commitment_is_checked() {
+    let [first_peer, last_peer] = [2, 3];
+    let mut round = open(start());
+    let last_byte_of_salt = SHARE - 1;
+    round.body(first_peer, VICTIM)[last_byte_of_salt] ^= 1;
+    round.body(last_peer, VICTIM)[0] ^= 1;
+
+    let verdict = round.at(VICTIM, AwaitingOpenings::finish).err();
+    assert_eq!(verdict, Some(Abort::Failed { check: Check::Echo, peer: None }));
 }

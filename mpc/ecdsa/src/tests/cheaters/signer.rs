@@ -5,9 +5,10 @@ use crate::curve::{decode_point, decode_scalar, encode_point, encode_scalar, tim
 use crate::extension::{self, AliceOts, Pads};
 use crate::opening::commitment;
 use crate::presign::{AwaitingExtensions, AwaitingProducts, Own, Request};
-use crate::tests::rounds::{BYSTANDER, CHEATER, Round, SESSION, Signers, VICTIM, offsets, party};
+use crate::tests::rounds::{BYSTANDER, CHEATER, Fate, Round, SESSION, Signers, VICTIM, offsets, party};
 use crate::vole::{self, Challenge, GADGET};
 use crate::wire::Reader;
+use crate::{Check, Hidden};
 use k256::{ProjectivePoint, Scalar};
 use tally_domain::Digest;
 
@@ -216,4 +217,44 @@ fn two_nonce_commitments_for_two_peers_give_different_lists_of_commitments() {
     assert_eq!(second_point - first_point, ProjectivePoint::GENERATOR);
     assert_eq!(first_list[..64], second_list[..64]);
     assert_ne!(first_list[64..], second_list[64..]);
+}
+
+/// The other cheaters have the highest index, so they would not show that only the last peer is checked or blamed.
+#[test]
+fn the_first_of_two_peers_is_checked_and_blamed_too() {
+    let [first_peer, last_peer] = [2, 3];
+    for (offset, check) in [(offsets::GAMMA_V, Check::KeyInput), (offsets::GAMMA_U, Check::NonceInput)] {
+        let signers = Signers::dealt(&[VICTIM, first_peer, last_peer]);
+        let mut round = signers.start(Request::Fixed).next(AwaitingExtensions::multiply).unwrap();
+        add_to_point(&mut round.body(first_peer, VICTIM)[offset..], ONE);
+
+        assert_eq!(round.open_at(VICTIM).err(), Some(check.failed(party(first_peer))));
+        assert_eq!(signers.fate(VICTIM, first_peer), Fate::Destroyed);
+        assert_eq!(signers.fate(VICTIM, last_peer), Fate::Kept);
+    }
+}
+
+/// A malformed body costs no pairing, so its refusal must not depend on the verdict of any check of a secret.
+#[test]
+fn every_body_of_round_2_is_decoded_before_the_first_check() {
+    let [first_peer, last_peer] = [2, 3];
+    let signers = Signers::dealt(&[VICTIM, first_peer, last_peer]);
+    let mut round = signers.start(Request::Fixed).next(AwaitingExtensions::multiply).unwrap();
+    add_to_point(&mut round.body(first_peer, VICTIM)[offsets::GAMMA_V..], ONE);
+    round.body(last_peer, VICTIM).push(0);
+
+    assert_eq!(round.open_at(VICTIM).err(), Some(Check::Encoding.failed(party(last_peer))));
+    assert_eq!(signers.fate(VICTIM, first_peer), Fate::Kept);
+}
+
+#[test]
+fn a_false_opening_is_refused_after_its_pairing_has_left_the_memory() {
+    let signers = Signers::dealt(TWO);
+    let mut round = signers.start(Request::Later).next(AwaitingExtensions::multiply).unwrap().hide().unwrap();
+    drop(signers);
+    assert_eq!(round.state(VICTIM).peers[&party(CHEATER)].pairing.strong_count(), 0);
+
+    let gamma_u = offsets::GAMMA_U - offsets::OPENING;
+    add_to_point(&mut round.body(CHEATER, VICTIM)[gamma_u..], ONE);
+    assert_eq!(round.at(VICTIM, Hidden::open).err(), Some(Check::NonceInput.failed(party(CHEATER))));
 }
