@@ -219,3 +219,6 @@ impl KeyCertificate {
         if expected == signers { Ok(record) } else { Err(BadSignedMessage::Malformed) }
     }
 }
+
+#[cfg(test)]
+mod tests;

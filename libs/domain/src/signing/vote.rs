@@ -304,3 +304,6 @@ impl Abandonment {
         Ok((cert.node, abandonment))
     }
 }
+
+#[cfg(test)]
+mod tests;

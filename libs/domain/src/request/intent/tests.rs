@@ -242,3 +242,20 @@ fn asking_for_approval_is_signed_and_has_one_encoding() {
     let freeze = Intent { action: Action::Freeze, ..asking };
     assert_eq!(read(freeze.to_bytes()), Err(BadIntent::Field { field: "ask_approval" }));
 }
+
+#[test]
+fn content_of_another_exact_action_than_a_transaction_cannot_be_attached() {
+    let content = ExactAction::SIGN_BIP137.encode(b"a message".to_vec());
+    let sent = Intent { kind: ExactAction::KIND, detached: ContentRef::of(&content), ..sample() };
+    let received = Intent::from_body(decode_canonical(&sent.to_bytes()).unwrap()).unwrap();
+    assert_eq!(received.attach(content), Err(BadIntent::Field { field: "content" }));
+}
+
+#[test]
+fn a_note_is_one_short_line() {
+    let read = |note: String| Intent::from_body(decode_canonical(&Intent { note, ..sample() }.to_bytes()).unwrap());
+    assert!(read("x".repeat(NOTE_MAX_BYTES)).is_ok());
+    for note in ["x".repeat(NOTE_MAX_BYTES + 1), "two\nlines".to_owned(), "\u{1b}[2J".to_owned()] {
+        assert_eq!(read(note), Err(BadIntent::Field { field: "note" }));
+    }
+}
