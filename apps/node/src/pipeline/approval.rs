@@ -118,7 +118,7 @@ impl DecodedRequest {
 /// `peer`.
 ///
 /// # Errors
-/// As [`admit::subject`].
+/// As [`admit::decode_sign_request`].
 pub async fn decode(ctx: &Arc<Pipeline>, verified: VerifiedIntent, peer: &NodeName) -> Result<DecodedRequest, Refusal> {
     if let Some(operation) = ImportKey::read(verified.intent(), &ctx.bundle())? {
         return Ok(DecodedRequest::Import(Box::new(verified), Box::new(operation)));
