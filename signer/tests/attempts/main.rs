@@ -13,7 +13,6 @@
     clippy::panic,
     clippy::indexing_slicing,
     clippy::print_stdout,
-    missing_docs,
     reason = "tests fail loudly, and the search reports its size"
 )]
 

@@ -15,7 +15,6 @@ const MAX: u128 = 4;
 /// No longer than a certificate's life, so that late releases weigh heavily.
 const WINDOW: u64 = 60_000;
 
-/// An event in the simulation.
 #[derive(Debug, Clone)]
 enum Event {
     /// A leader makes a reservation with a timestamp of its choice, and sends it to some voters.

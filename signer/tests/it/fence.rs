@@ -14,6 +14,34 @@ use tally_signer::fence::{
     SignedState, find_lost_state, may_resume,
 };
 
+/// The index of node 1, whose heartbeats the peer evaluates.
+const NODE: usize = 0;
+const OTHER_NODE: usize = 1;
+
+/// The number of log entries that the peer has seen in a heartbeat.
+const SEEN: usize = 12;
+/// The index of the log entry that the node has sent with its last vote.
+const VOTED_AT: usize = 14;
+
+const NO_PROOF: Option<ConsistencyProof> = None;
+
+/// One start of a node. A copy of its disk starts with the same incarnation, but generates another boot key.
+struct Boot {
+    node: usize,
+    incarnation: u64,
+    key_seed: u8,
+}
+
+const FIFTH: Boot = Boot { node: NODE, incarnation: 5, key_seed: 50 };
+const SIXTH: Boot = Boot { node: NODE, incarnation: 6, key_seed: 60 };
+const SEVENTH: Boot = Boot { node: NODE, incarnation: 7, key_seed: 70 };
+
+impl Boot {
+    fn identity(self, w: &World) -> BootIdentity {
+        w.started(self.node, self.incarnation, self.key_seed)
+    }
+}
+
 fn leaves(n: u64, of: &str) -> Vec<Digest> {
     (0..n).map(|i| leaf_hash(format!("{of} {i}").as_bytes())).collect()
 }
@@ -21,9 +49,10 @@ fn leaves(n: u64, of: &str) -> Vec<Digest> {
 fn log(w: &World, leaves: &[Digest]) -> (Checkpoint, String) {
     let mut frontier = Frontier::new();
     leaves.iter().for_each(|leaf| frontier.append(*leaf));
-    let log = Checkpoint::from_frontier(&w.bundle.roster().cluster, &name(0), &frontier);
-    let origin = origin(&w.bundle.roster().cluster, &name(0));
-    let note = log.with_signature(&origin, &w.identity(0).verifying_key(), &w.identity(0).sign(&log.unsigned_note()));
+    let log = Checkpoint::from_frontier(&w.bundle.roster().cluster, &name(NODE), &frontier);
+    let origin = origin(&w.bundle.roster().cluster, &name(NODE));
+    let note =
+        log.with_signature(&origin, &w.identity(NODE).verifying_key(), &w.identity(NODE).sign(&log.unsigned_note()));
     (log, note)
 }
 
@@ -72,100 +101,127 @@ fn cert(w: &World, boot: &BootIdentity) -> BootCert {
     BootCert::verify(boot.cert(), w.bundle.roster()).unwrap()
 }
 
-fn proof(from: u64, leaves: &[Digest]) -> Option<ConsistencyProof> {
+fn entry_of_last_vote(log: &[Digest]) -> LastLogEntry {
+    LastLogEntry { index: VOTED_AT as u64, hash: log[VOTED_AT] }
+}
+
+fn proof_from(size: usize, leaves: &[Digest]) -> Option<ConsistencyProof> {
+    let from = size as u64;
     Some(ConsistencyProof { from, hashes: consistency_proof(leaves, from).unwrap() })
 }
 
 #[test]
 fn grown_log_must_extend_the_previously_seen_log() {
     let w = World::new();
-    let boot = w.started(0, 5, 50);
+    let boot = FIFTH.identity(&w);
     let old = leaves(20, "old");
     let other = leaves(30, "other");
-    let peer = Peer::of(&w, &boot, &old[..12]);
-    assert_eq!(peer.evaluate(&w, &boot, &old, proof(12, &old)), HeartbeatVerdict::Consistent);
-    assert_eq!(peer.evaluate(&w, &boot, &other, proof(12, &other)), HeartbeatVerdict::Fence(FenceReason::LogDiverged));
-    assert_eq!(peer.evaluate(&w, &boot, &old[..12], proof(12, &old[..12])), HeartbeatVerdict::Consistent);
-    assert_eq!(peer.evaluate(&w, &boot, &other[..12], None), HeartbeatVerdict::Fence(FenceReason::LogDiverged));
-    assert_eq!(peer.evaluate(&w, &boot, &old[..11], None), HeartbeatVerdict::Fence(FenceReason::LogTruncated));
+    let peer = Peer::of(&w, &boot, &old[..SEEN]);
+
+    // The log has grown.
+    assert_eq!(peer.evaluate(&w, &boot, &old, proof_from(SEEN, &old)), HeartbeatVerdict::Consistent);
+    assert_eq!(
+        peer.evaluate(&w, &boot, &other, proof_from(SEEN, &other)),
+        HeartbeatVerdict::Fence(FenceReason::LogDiverged)
+    );
+
+    // The log has the same size, or has shrunk.
+    assert_eq!(peer.evaluate(&w, &boot, &old[..SEEN], proof_from(SEEN, &old[..SEEN])), HeartbeatVerdict::Consistent);
+    assert_eq!(peer.evaluate(&w, &boot, &other[..SEEN], NO_PROOF), HeartbeatVerdict::Fence(FenceReason::LogDiverged));
+    assert_eq!(
+        peer.evaluate(&w, &boot, &old[..SEEN - 1], NO_PROOF),
+        HeartbeatVerdict::Fence(FenceReason::LogTruncated)
+    );
+
     // Until a node knows how much the peer has seen, it proves nothing, and the peer keeps its stored state.
-    assert_eq!(peer.evaluate(&w, &boot, &old, proof(0, &old)), HeartbeatVerdict::Unproven);
+    assert_eq!(peer.evaluate(&w, &boot, &old, proof_from(0, &old)), HeartbeatVerdict::Unproven);
+
     // Nodes of the first release show no proofs.
-    assert_eq!(peer.evaluate(&w, &boot, &other, None), HeartbeatVerdict::Consistent);
+    assert_eq!(peer.evaluate(&w, &boot, &other, NO_PROOF), HeartbeatVerdict::Consistent);
 }
 
 #[test]
 fn log_must_not_shrink_while_its_proof_is_outstanding() {
     let w = World::new();
-    let boot = w.started(0, 5, 50);
+    let boot = FIFTH.identity(&w);
     let log = leaves(30, "log");
-    let mut peer = Peer::of(&w, &boot, &log[..12]);
-    peer.record.unproven_size = 20;
-    assert_eq!(peer.evaluate(&w, &boot, &log[..20], proof(0, &log)), HeartbeatVerdict::Unproven);
+    let mut peer = Peer::of(&w, &boot, &log[..SEEN]);
+    let announced = 20;
+    peer.record.unproven_size = announced as u64;
+
+    assert_eq!(peer.evaluate(&w, &boot, &log[..announced], proof_from(0, &log)), HeartbeatVerdict::Unproven);
     assert_eq!(
-        peer.evaluate(&w, &boot, &log[..19], proof(0, &log)),
+        peer.evaluate(&w, &boot, &log[..announced - 1], proof_from(0, &log)),
         HeartbeatVerdict::Fence(FenceReason::LogTruncated)
     );
-    assert_eq!(peer.evaluate(&w, &boot, &log, proof(12, &log)), HeartbeatVerdict::Consistent);
+    assert_eq!(peer.evaluate(&w, &boot, &log, proof_from(SEEN, &log)), HeartbeatVerdict::Consistent);
 }
 
 #[test]
 fn late_heartbeat_is_ignored_and_a_second_key_for_an_incarnation_is_fenced_as_a_copy() {
     let w = World::new();
-    let fifth = w.started(0, 5, 50);
-    let sixth = w.started(0, 6, 60);
-    let seventh = w.started(0, 7, 70);
+    let fifth = FIFTH.identity(&w);
+    let sixth = SIXTH.identity(&w);
+    let seventh = SEVENTH.identity(&w);
     let log = leaves(20, "log");
-    let mut peer = Peer::of(&w, &fifth, &log[..12]);
+    let mut peer = Peer::of(&w, &fifth, &log[..SEEN]);
+
     // The peer learns of the sixth incarnation only from the seventh.
     peer.record.record_heartbeat(&cert(&w, &seventh), seventh.cert(), &[fifth.start(), sixth.start()]);
     peer.last = Incarnation(7);
     for late in [&fifth, &sixth] {
-        assert_eq!(peer.evaluate(&w, late, &log[..5], None), HeartbeatVerdict::Late);
+        assert_eq!(peer.evaluate(&w, late, &log[..5], NO_PROOF), HeartbeatVerdict::Late);
     }
+
     for (incarnation, reason) in
         [(5, FenceReason::Cloned), (6, FenceReason::Cloned), (7, FenceReason::Cloned), (4, FenceReason::EarlierStart)]
     {
-        let copy = w.started(0, incarnation, 99);
-        assert_eq!(peer.evaluate(&w, &copy, &log, None), HeartbeatVerdict::Fence(reason), "{incarnation}");
+        let copy = Boot { node: NODE, incarnation, key_seed: 99 }.identity(&w);
+        assert_eq!(peer.evaluate(&w, &copy, &log, NO_PROOF), HeartbeatVerdict::Fence(reason), "{incarnation}");
     }
+
     // A restored node restarts until its incarnation exceeds any that the peer has seen. Its list of earlier starts
     // exposes it.
-    let eighth = w.started(0, 8, 99);
-    let restored = w.started(0, 6, 98).start();
+    let eighth = Boot { node: NODE, incarnation: 8, key_seed: 99 }.identity(&w);
+    let restored = Boot { key_seed: 98, ..SIXTH }.identity(&w).start();
     assert_eq!(
-        peer.evaluate_with_starts(&w, &eighth, &[restored], &log, None),
+        peer.evaluate_with_starts(&w, &eighth, &[restored], &log, NO_PROOF),
         HeartbeatVerdict::Fence(FenceReason::EarlierStart)
     );
+
     // State from a release that stored only incarnation numbers.
     let old = Peer { record: PeerRecord::default(), ..peer };
-    assert_eq!(old.evaluate(&w, &seventh, &log, None), HeartbeatVerdict::Consistent);
-    assert_eq!(old.evaluate(&w, &sixth, &log, None), HeartbeatVerdict::Fence(FenceReason::EarlierStart));
+    assert_eq!(old.evaluate(&w, &seventh, &log, NO_PROOF), HeartbeatVerdict::Consistent);
+    assert_eq!(old.evaluate(&w, &sixth, &log, NO_PROOF), HeartbeatVerdict::Fence(FenceReason::EarlierStart));
 }
 
 #[test]
 fn later_incarnation_must_have_the_log_entry_sent_with_the_last_vote() {
     let w = World::new();
-    let fifth = w.started(0, 5, 50);
-    let sixth = w.started(0, 6, 60);
+    let fifth = FIFTH.identity(&w);
+    let sixth = SIXTH.identity(&w);
     let log = leaves(20, "log");
-    let mut peer = Peer::of(&w, &fifth, &log[..12]);
-    let leaf = LastLogEntry { index: 14, hash: log[14] };
+    let mut peer = Peer::of(&w, &fifth, &log[..SEEN]);
+    let leaf = entry_of_last_vote(&log);
     peer.record.signed.entry = Some(leaf.sign(fifth.key(), fifth.cert()));
+    let without_entry = &log[..VOTED_AT - 1];
+    let with_entry = &log[..=VOTED_AT];
+
     // A vote may overtake a heartbeat of the same incarnation.
-    assert_eq!(peer.evaluate(&w, &fifth, &log[..13], None), HeartbeatVerdict::Consistent);
-    assert_eq!(peer.evaluate(&w, &sixth, &log[..13], None), HeartbeatVerdict::Fence(FenceReason::LogTruncated));
-    assert_eq!(peer.evaluate(&w, &sixth, &log[..15], None), HeartbeatVerdict::Consistent);
+    assert_eq!(peer.evaluate(&w, &fifth, without_entry, NO_PROOF), HeartbeatVerdict::Consistent);
+
+    assert_eq!(peer.evaluate(&w, &sixth, without_entry, NO_PROOF), HeartbeatVerdict::Fence(FenceReason::LogTruncated));
+    assert_eq!(peer.evaluate(&w, &sixth, with_entry, NO_PROOF), HeartbeatVerdict::Consistent);
 }
 
 #[test]
 fn node_stops_only_on_its_own_signature_over_state_that_it_lacks() {
     let w = World::new();
-    let fifth = w.started(0, 5, 50);
-    let sixth = w.started(0, 6, 60);
+    let fifth = FIFTH.identity(&w);
+    let sixth = SIXTH.identity(&w);
     let log_ = leaves(20, "log");
     let own = |boot: &BootIdentity, has: &[Digest], signed: &SignedState| {
-        let verified = signed.verify(&name(0), w.bundle.roster());
+        let verified = signed.verify(&name(NODE), w.bundle.roster());
         let at = |n: u64| usize::try_from(n).unwrap();
         let own = CurrentState {
             start: boot.start(),
@@ -175,27 +231,33 @@ fn node_stops_only_on_its_own_signature_over_state_that_it_lacks() {
         };
         find_lost_state(&verified, &own)
     };
-    let leaf = LastLogEntry { index: 14, hash: log_[14] };
+
+    let leaf = entry_of_last_vote(&log_);
     let signed = SignedState {
-        checkpoint: log(&w, &log_[..12]).1,
+        checkpoint: log(&w, &log_[..SEEN]).1,
         entry: Some(leaf.sign(fifth.key(), fifth.cert())),
         boot_certs: vec![fifth.cert().clone()],
     };
     assert_eq!(own(&fifth, &log_, &signed), None);
     assert_eq!(own(&sixth, &log_, &signed), None);
+
     let mut written_on = log_[..10].to_vec();
-    let mut lost = log_[..14].to_vec();
+    let mut lost = log_[..VOTED_AT].to_vec();
     written_on.extend(leaves(20, "new"));
     lost.extend(leaves(3, "new"));
-    assert_eq!(own(&sixth, &written_on, &signed), Some(LostState::Entry(14)));
-    assert_eq!(own(&sixth, &lost, &signed), Some(LostState::Entry(14)));
-    assert_eq!(own(&sixth, &log_[..14], &signed), Some(LostState::Entries(15)));
-    assert_eq!(own(&sixth, &written_on, &SignedState { entry: None, ..signed.clone() }), Some(LostState::Log(12)));
-    assert_eq!(own(&sixth, &log_[..3], &SignedState { entry: None, ..signed.clone() }), Some(LostState::Entries(12)));
-    assert_eq!(own(&w.started(0, 5, 99), &log_, &signed), Some(LostState::Start(Incarnation(5))));
+    assert_eq!(own(&sixth, &written_on, &signed), Some(LostState::Entry(VOTED_AT as u64)));
+    assert_eq!(own(&sixth, &lost, &signed), Some(LostState::Entry(VOTED_AT as u64)));
+    assert_eq!(own(&sixth, &log_[..VOTED_AT], &signed), Some(LostState::Entries(VOTED_AT as u64 + 1)));
+
+    let checkpoint_only = SignedState { entry: None, ..signed.clone() };
+    assert_eq!(own(&sixth, &written_on, &checkpoint_only), Some(LostState::Log(SEEN as u64)));
+    assert_eq!(own(&sixth, &log_[..3], &checkpoint_only), Some(LostState::Entries(SEEN as u64)));
+
+    let copy = Boot { key_seed: 99, ..FIFTH }.identity(&w);
+    assert_eq!(own(&copy, &log_, &signed), Some(LostState::Start(Incarnation(5))));
 
     // Evidence that the node did not sign, or that was altered, is ignored.
-    let peer = w.started(1, 9, 90);
+    let peer = Boot { node: OTHER_NODE, incarnation: 9, key_seed: 90 }.identity(&w);
     let forged = SignedState {
         checkpoint: signed.checkpoint.replace("\n12\n", "\n99\n"),
         entry: Some(LastLogEntry { index: 99, hash: log_[0] }.sign(peer.key(), peer.cert())),
@@ -203,6 +265,7 @@ fn node_stops_only_on_its_own_signature_over_state_that_it_lacks() {
     };
     assert_ne!(forged.checkpoint, signed.checkpoint);
     assert_eq!(own(&sixth, &log_[..3], &forged), None);
+
     let stolen =
         SignedState { entry: Some(LastLogEntry { index: 99, hash: log_[0] }.sign(peer.key(), fifth.cert())), ..forged };
     assert_eq!(own(&sixth, &log_[..3], &stolen), None);
@@ -210,26 +273,35 @@ fn node_stops_only_on_its_own_signature_over_state_that_it_lacks() {
 
 #[test]
 fn restored_node_resumes_once_accepted_by_the_peers_ahead_of_it_or_a_majority() {
-    let peer = |ahead, has_accepted| PeerRecord { has_seen_lost_state: ahead, has_accepted, ..PeerRecord::default() };
-    let ahead = peer(true, false);
-    let has_accepted = peer(false, true);
-    let silent = peer(false, false);
+    let silent = PeerRecord { has_seen_lost_state: false, has_accepted: false, ..PeerRecord::default() };
+    let ahead = PeerRecord { has_seen_lost_state: true, ..silent.clone() };
+    let has_accepted = PeerRecord { has_accepted: true, ..silent.clone() };
     let may = |peers: &[&PeerRecord]| may_resume(peers.iter().copied(), peers.len() + 1);
-    assert!(may(&[&silent, &silent]) && may(&[&has_accepted, &has_accepted]) && may(&[&ahead, &has_accepted]));
-    assert!(!may(&[&ahead, &silent]) && !may(&[&ahead, &has_accepted, &silent, &silent]));
+
+    // Three nodes.
+    assert!(may(&[&silent, &silent]));
+    assert!(may(&[&has_accepted, &has_accepted]));
+    assert!(may(&[&ahead, &has_accepted]));
+    assert!(!may(&[&ahead, &silent]));
+
+    // Five nodes.
+    assert!(!may(&[&ahead, &has_accepted, &silent, &silent]));
     assert!(may(&[&ahead, &has_accepted, &has_accepted, &silent]));
 }
 
 #[test]
 fn operator_acceptance_records_the_log_size_and_starts_seen() {
     let w = World::new();
-    let fifth = w.started(0, 5, 50);
+    let fifth = FIFTH.identity(&w);
     let log = leaves(20, "log");
-    let mut peer = Peer::of(&w, &fifth, &log[..12]);
-    let accepted = |peer: &Peer| peer.record.acceptance(&name(0), Some(&peer.head), NOW);
-    assert_eq!((accepted(&peer).entries_seen, accepted(&peer).starts), (12, vec![fifth.start()]));
-    peer.record.signed.entry = Some(LastLogEntry { index: 14, hash: log[14] }.sign(fifth.key(), fifth.cert()));
-    assert_eq!(accepted(&peer).entries_seen, 15);
+    let mut peer = Peer::of(&w, &fifth, &log[..SEEN]);
+    let accepted = |peer: &Peer| peer.record.acceptance(&name(NODE), Some(&peer.head), NOW);
+
+    assert_eq!((accepted(&peer).entries_seen, accepted(&peer).starts), (SEEN as u64, vec![fifth.start()]));
+
+    peer.record.signed.entry = Some(entry_of_last_vote(&log).sign(fifth.key(), fifth.cert()));
+    assert_eq!(accepted(&peer).entries_seen, VOTED_AT as u64 + 1);
+
     assert_eq!(Acceptance::from_bytes(&accepted(&peer).to_bytes()), Ok(accepted(&peer)));
     assert_eq!(PeerRecord::decode(peer.record.encode_to_vec().as_slice()), Ok(peer.record));
 }
