@@ -4,7 +4,7 @@
 mod first_node;
 
 use crate::harness::approvers::poll_request;
-use crate::harness::cluster::{Cluster, ClusterSpec};
+use crate::harness::cluster::{Cluster, ClusterSpec, NODE_1, NODE_2, NODE_3, NODE_4, NODE_5};
 use crate::harness::requests::*;
 use crate::harness::states::wait_all_connected;
 use crate::harness::{cards, raw, telemetry, vault};
@@ -18,6 +18,12 @@ use tally_domain::{
 };
 use tally_proto::v1;
 use tally_proto::v1::peer_service_client::PeerServiceClient;
+
+const NO_FREEZE: usize = 0;
+const ONE_FREEZE: usize = 1;
+
+/// The exit code of `tally freeze` while a key may still be usable.
+const EXIT_NOT_YET_STOPPED: i32 = 5;
 
 pub fn key_scope(name: &str) -> Scope {
     Scope::Key(key(name))
@@ -49,7 +55,7 @@ async fn verify_logs(cluster: &Cluster) {
 }
 
 async fn create_jwt(client: &Client) {
-    create_hsm(client, "jwt", &in_hsm_of(0, HsmScheme::EcdsaP256, Purpose::Message)).await.unwrap();
+    create_hsm(client, "jwt", &in_hsm_of(NODE_1, HsmScheme::EcdsaP256, Purpose::Message)).await.unwrap();
 }
 
 fn jwt_params(text: &str) -> RequestParams {
@@ -76,7 +82,7 @@ pub async fn announce(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn key_frozen_at_one_node_is_blocked_on_all_until_a_majority_lifts_that_freeze() {
     let cluster = Cluster::start().await;
-    let client = cluster.at(0);
+    let client = cluster.at(NODE_1);
     let fast = create_fast(&client).await;
     create_jwt(&client).await;
     let before = client.sign_intent(message_params("before")).unwrap();
@@ -84,7 +90,7 @@ async fn key_frozen_at_one_node_is_blocked_on_all_until_a_majority_lifts_that_fr
 
     let scope = key_scope("fast");
     let intent = client.sign_intent(RequestParams::freeze(&scope).unwrap()).unwrap();
-    let frozen = cluster.at(1).freeze(&intent).await.unwrap();
+    let frozen = cluster.at(NODE_2).freeze(&intent).await.unwrap();
     assert_eq!((frozen.freeze.name.by.as_str(), frozen.rule.as_deref()), ("node-2", Some("stop")));
     assert_eq!(frozen.told.waiting, []);
     for i in 0..3 {
@@ -99,16 +105,17 @@ async fn key_frozen_at_one_node_is_blocked_on_all_until_a_majority_lifts_that_fr
         // Retrying a request that was signed earlier still returns its result.
         assert_eq!(node.sign(&before).await.unwrap(), signed);
     }
+
     // Retrying the freeze request returns the same freeze. Other keys are unaffected.
-    let again = cluster.at(1).freeze(&intent).await.unwrap();
+    let again = cluster.at(NODE_2).freeze(&intent).await.unwrap();
     let others = ["node-1", "node-3"].map(|n| NodeName::parse(n).unwrap());
     assert_eq!((&again.freeze, again.rule, &again.told.acknowledged[..]), (&frozen.freeze, None, &others[..]));
     sign(&client, jwt_params("not frozen")).await.unwrap();
-    let old = signed_freezes(&cluster, 0, 2).await;
+    let old = signed_freezes(&cluster, NODE_1, NODE_3).await;
     assert_eq!(old.len(), 1);
 
     let lift = unfreeze_intent(&client, &scope, &[&frozen]);
-    let lifted = cluster.at(2).unfreeze(&lift).await.unwrap();
+    let lifted = cluster.at(NODE_3).unfreeze(&lift).await.unwrap();
     assert_eq!(lifted.lifted, std::slice::from_ref(&frozen.freeze.name));
     assert_eq!(lifted.signers, 3);
     assert_eq!(lifted.told.waiting, []);
@@ -116,29 +123,33 @@ async fn key_frozen_at_one_node_is_blocked_on_all_until_a_majority_lifts_that_fr
         let text = format!("thawed {i}");
         verify_ed25519(&fast, text.as_bytes(), &sign(&cluster.at(i), message_params(&text)).await.unwrap().signature);
     }
+
     // Replaying the old signed freeze from any peer has no effect, and neither does replaying the old request.
-    for (from, to) in [(0, 1), (1, 2), (2, 0)] {
+    for (from, to) in [(NODE_1, NODE_2), (NODE_2, NODE_3), (NODE_3, NODE_1)] {
         announce(&cluster, from, to, Some(old[0].clone()), vec![]).await.unwrap();
     }
-    assert_eq!(reason(cluster.at(1).freeze(&intent).await), Reason::FreezeNotFound);
+    assert_eq!(reason(cluster.at(NODE_2).freeze(&intent).await), Reason::FreezeNotFound);
     sign(&client, message_params("replayed")).await.unwrap();
+
     // A later freeze has its own ID, so the old unfreeze does not lift it.
-    let later = freeze(&cluster.at(0), &scope).await.unwrap();
+    let later = freeze(&cluster.at(NODE_1), &scope).await.unwrap();
     assert_ne!(later.freeze.name, frozen.freeze.name);
-    assert_eq!(cluster.at(2).unfreeze(&lift).await.unwrap().rule, None);
-    assert_eq!(reason(sign(&cluster.at(2), message_params("frozen again")).await), Reason::Frozen);
+    assert_eq!(cluster.at(NODE_3).unfreeze(&lift).await.unwrap().rule, None);
+    assert_eq!(reason(sign(&cluster.at(NODE_3), message_params("frozen again")).await), Reason::Frozen);
     unfreeze(&client, &scope, &[&later]).await.unwrap();
     sign(&client, message_params("and again not")).await.unwrap();
+
     a_request_that_two_nodes_carry_out_is_lifted_as_one(&cluster).await;
     verify_logs(&cluster).await;
 }
 
 /// A client fails over while the first node is writing its freeze, so neither node knows of the other's.
 async fn a_request_that_two_nodes_carry_out_is_lifted_as_one(cluster: &Cluster) {
-    let [slow, next, third] = [0, 1, 2].map(|i| cluster.at(i));
+    let [slow, next, third] = [NODE_1, NODE_2, NODE_3].map(|i| cluster.at(i));
     let scope = key_scope("fast");
     let intent = slow.seal(RequestParams::freeze(&scope).unwrap()).unwrap();
-    let writes = [0, 1].map(|i| cluster.pause_at(i, "freeze.before"));
+
+    let writes = [NODE_1, NODE_2].map(|i| cluster.pause_at(i, "freeze.before"));
     let release = async move {
         for write in &writes {
             write.wait_reached().await;
@@ -168,12 +179,14 @@ async fn a_request_that_two_nodes_carry_out_is_lifted_as_one(cluster: &Cluster) 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cluster_freeze_blocks_signing_and_keygen_and_freeze_and_unfreeze_need_permission() {
     let cluster = Cluster::start().await;
-    let client = cluster.at(0);
-    let reader = cluster.client_at("reader", 0);
+    let client = cluster.at(NODE_1);
+    let reader = cluster.client_at("reader", NODE_1);
     create_fast(&client).await;
     create_jwt(&client).await;
+
     assert_eq!(reason(freeze(&reader, &Scope::All).await), Reason::PolicyDenied);
     assert_eq!(reason(freeze(&reader, &key_scope("fast")).await), Reason::PolicyDenied);
+
     let frozen = freeze(&client, &Scope::All).await.unwrap();
     for i in 0..3 {
         let node = cluster.at(i);
@@ -184,7 +197,7 @@ async fn cluster_freeze_blocks_signing_and_keygen_and_freeze_and_unfreeze_need_p
     let spec = KeySpec { scheme: Scheme::Ed25519, threshold: Threshold::new(2, 3).unwrap(), purpose: Purpose::Message };
     let create = client.sign_intent(RequestParams::create_key(key("new"), spec)).unwrap();
     assert_eq!(reason(client.create_key(&create).await), Reason::Frozen);
-    let hsm_key = in_hsm_of(0, HsmScheme::Ed25519, Purpose::Message);
+    let hsm_key = in_hsm_of(NODE_1, HsmScheme::Ed25519, Purpose::Message);
     assert_eq!(reason(create_hsm(&client, "new", &hsm_key).await), Reason::Frozen);
 
     assert_eq!(reason(unfreeze(&reader, &Scope::All, &[&frozen]).await), Reason::PolicyDenied);
@@ -205,28 +218,32 @@ async fn cluster_freeze_blocks_signing_and_keygen_and_freeze_and_unfreeze_need_p
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn returning_node_syncs_a_freeze_before_serving_and_the_unfreeze_soon_after() {
     let mut cluster = Cluster::start().await;
-    create_fast(&cluster.at(0)).await;
-    cluster.kill(2);
+    create_fast(&cluster.at(NODE_1)).await;
+
+    cluster.kill(NODE_3);
     let scope = key_scope("fast");
-    let frozen = freeze(&cluster.at(0), &scope).await.unwrap();
+    let frozen = freeze(&cluster.at(NODE_1), &scope).await.unwrap();
     let named = |n: &str| vec![NodeName::parse(n).unwrap()];
     assert_eq!((frozen.told.acknowledged.clone(), frozen.told.waiting.clone()), (named("node-2"), named("node-3")));
+
     // The node that imposed the freeze is down, so another node forwards it.
-    cluster.kill(0);
-    cluster.launch(2, &[]);
-    cluster.wait_serving(2).await;
-    assert_eq!(cluster.at(2).freezes().await.unwrap(), std::slice::from_ref(&frozen.freeze));
-    assert_eq!(reason(sign(&cluster.at(2), message_params("was away")).await), Reason::Frozen);
+    cluster.kill(NODE_1);
+    cluster.launch(NODE_3, &[]);
+    cluster.wait_serving(NODE_3).await;
+    assert_eq!(cluster.at(NODE_3).freezes().await.unwrap(), std::slice::from_ref(&frozen.freeze));
+    assert_eq!(reason(sign(&cluster.at(NODE_3), message_params("was away")).await), Reason::Frozen);
+
     // A majority lifts the freeze without the node that imposed it. That node catches up when it returns.
-    let lifted = unfreeze(&cluster.at(1), &scope, &[&frozen]).await.unwrap();
+    let lifted = unfreeze(&cluster.at(NODE_2), &scope, &[&frozen]).await.unwrap();
     assert_eq!((lifted.signers, lifted.told.waiting), (2, named("node-1")));
-    sign(&cluster.at(2), message_params("two are enough")).await.unwrap();
-    cluster.launch(0, &[]);
-    cluster.wait_serving(0).await;
-    wait_for_freezes(&cluster, 0, 0).await;
-    sign(&cluster.at(0), message_params("back")).await.unwrap();
+    sign(&cluster.at(NODE_3), message_params("two are enough")).await.unwrap();
+    cluster.launch(NODE_1, &[]);
+    cluster.wait_serving(NODE_1).await;
+    wait_for_freezes(&cluster, NODE_1, NO_FREEZE).await;
+    sign(&cluster.at(NODE_1), message_params("back")).await.unwrap();
+
     // A freeze survives a restart of all nodes.
-    let again = freeze(&cluster.at(2), &Scope::All).await.unwrap();
+    let again = freeze(&cluster.at(NODE_3), &Scope::All).await.unwrap();
     for i in 0..3 {
         cluster.kill(i);
         cluster.launch(i, &[]);
@@ -236,20 +253,22 @@ async fn returning_node_syncs_a_freeze_before_serving_and_the_unfreeze_soon_afte
         assert_eq!(cluster.at(i).freezes().await.unwrap(), std::slice::from_ref(&again.freeze), "node {i}");
         assert_eq!(reason(sign(&cluster.at(i), message_params("after a restart")).await), Reason::Frozen);
     }
-    unfreeze(&cluster.at(0), &Scope::All, &[&again]).await.unwrap();
-    sign(&cluster.at(1), message_params("at last")).await.unwrap();
+
+    unfreeze(&cluster.at(NODE_1), &Scope::All, &[&again]).await.unwrap();
+    sign(&cluster.at(NODE_2), message_params("at last")).await.unwrap();
     verify_logs(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn minority_of_nodes_cannot_unfreeze() {
     let mut cluster = Cluster::start().await;
-    create_fast(&cluster.at(0)).await;
+    create_fast(&cluster.at(NODE_1)).await;
     let scope = key_scope("fast");
-    let frozen = freeze(&cluster.at(0), &scope).await.unwrap();
-    cluster.kill(1);
-    cluster.kill(2);
-    let alone = cluster.at(0);
+    let frozen = freeze(&cluster.at(NODE_1), &scope).await.unwrap();
+
+    cluster.kill(NODE_2);
+    cluster.kill(NODE_3);
+    let alone = cluster.at(NODE_1);
     let intent = unfreeze_intent(&alone, &scope, &[&frozen]);
     let refusal = alone.unfreeze(&intent).await.unwrap_err();
     let refused = refusal.refused().unwrap();
@@ -257,25 +276,28 @@ async fn minority_of_nodes_cannot_unfreeze() {
     assert_eq!((&*refused.metadata["needed"], &*refused.metadata["available"]), ("2", "1"));
     assert_eq!(alone.freezes().await.unwrap(), std::slice::from_ref(&frozen.freeze));
     assert_eq!(reason(sign(&alone, message_params("still frozen")).await), Reason::Frozen);
-    cluster.launch(1, &[]);
-    cluster.wait_serving(1).await;
+
+    cluster.launch(NODE_2, &[]);
+    cluster.wait_serving(NODE_2).await;
     // The same request succeeds once a majority is reachable.
     assert_eq!(alone.unfreeze(&intent).await.unwrap().signers, 2);
     sign(&alone, message_params("two of three")).await.unwrap();
-    cluster.launch(2, &[]);
-    cluster.wait_serving(2).await;
-    wait_for_freezes(&cluster, 2, 0).await;
+
+    cluster.launch(NODE_3, &[]);
+    cluster.wait_serving(NODE_3).await;
+    wait_for_freezes(&cluster, NODE_3, NO_FREEZE).await;
     verify_logs(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn running_request_returns_no_result_once_its_key_is_frozen() {
     let mut cluster = Cluster::start().await;
-    let fast = create_fast(&cluster.at(0)).await;
+    let fast = create_fast(&cluster.at(NODE_1)).await;
+
     // Node 1 has permitted the request and is about to vote; node 2 is the only other signer.
-    cluster.kill(2);
-    let vote = cluster.pause_at(0, "vote.before");
-    let leader = cluster.at(0);
+    cluster.kill(NODE_3);
+    let vote = cluster.pause_at(NODE_1, "vote.before");
+    let leader = cluster.at(NODE_1);
     let intent = leader.seal(message_params("too late").request_id(RequestId([7; 16]))).unwrap();
     let running = tokio::spawn({
         let leader = leader.clone();
@@ -283,18 +305,20 @@ async fn running_request_returns_no_result_once_its_key_is_frozen() {
         async move { leader.sign(&intent).await }
     });
     vote.wait_reached().await;
+
     let scope = key_scope("fast");
     let frozen = freeze(&leader, &scope).await.unwrap();
     drop(vote);
     assert_eq!(reason(running.await.unwrap()), Reason::Frozen);
-    wait_for_freezes(&cluster, 1, 1).await;
-    assert_eq!(reason(cluster.at(1).sign(&intent).await), Reason::Frozen);
+    wait_for_freezes(&cluster, NODE_2, ONE_FREEZE).await;
+    assert_eq!(reason(cluster.at(NODE_2).sign(&intent).await), Reason::Frozen);
 
     unfreeze(&leader, &scope, &[&frozen]).await.unwrap();
     let signed = leader.sign(&intent).await.unwrap();
     verify_ed25519(&fast, b"too late", &signed.signature);
-    cluster.launch(2, &[]);
-    cluster.wait_serving(2).await;
+
+    cluster.launch(NODE_3, &[]);
+    cluster.wait_serving(NODE_3).await;
     verify_logs(&cluster).await;
 }
 
@@ -302,31 +326,35 @@ async fn running_request_returns_no_result_once_its_key_is_frozen() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn undelivered_partial_signature_is_withheld_while_its_key_is_frozen() {
     let mut cluster = Cluster::start().await;
-    let fast = create_fast(&cluster.at(0)).await;
-    cluster.kill(2);
-    cluster.kill(1);
-    cluster.launch(1, &[("TALLY_FAILPOINT", "release.after")]);
-    cluster.wait_serving(1).await;
-    let leader = cluster.at(0);
+    let fast = create_fast(&cluster.at(NODE_1)).await;
+
+    cluster.kill(NODE_3);
+    cluster.kill(NODE_2);
+    cluster.launch(NODE_2, &[("TALLY_FAILPOINT", "release.after")]);
+    cluster.wait_serving(NODE_2).await;
+    let leader = cluster.at(NODE_1);
     let intent = leader.seal(message_params("half done")).unwrap();
     leader.sign(&intent).await.unwrap_err();
-    cluster.wait_for_crash(1).await;
-    cluster.launch(1, &[]);
-    cluster.wait_serving(1).await;
-    cluster.launch(2, &[]);
-    cluster.wait_serving(2).await;
+    cluster.wait_for_crash(NODE_2).await;
+    cluster.launch(NODE_2, &[]);
+    cluster.wait_serving(NODE_2).await;
+    cluster.launch(NODE_3, &[]);
+    cluster.wait_serving(NODE_3).await;
+
     let scope = key_scope("fast");
     let frozen = freeze(&leader, &scope).await.unwrap();
     for i in 0..3 {
         assert_eq!(reason(cluster.at(i).sign(&intent).await), Reason::Frozen, "node {i}");
     }
+
     // Peers cannot fetch it through recovery either.
     let recover = async || {
-        let mut peer = PeerServiceClient::new(raw::as_node(&cluster, 2, 1).await);
+        let mut peer = PeerServiceClient::new(raw::as_node(&cluster, NODE_3, NODE_2).await);
         let request = v1::RecoverRequest { intent: Some(raw::signed(&cluster, intent.intent())), epoch: 0 };
         peer.recover(request).await.map(|response| response.into_inner().attempts)
     };
     assert_eq!(raw::reason_and_code(recover().await).1, Reason::Frozen);
+
     unfreeze(&leader, &scope, &[&frozen]).await.unwrap();
     assert!(!recover().await.unwrap()[0].partial.is_empty(), "it was released");
     verify_ed25519(&fast, b"half done", &leader.sign(&intent).await.unwrap().signature);
@@ -336,7 +364,7 @@ async fn undelivered_partial_signature_is_withheld_while_its_key_is_frozen() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s_3_3_freeze_and_unfreeze_are_atomic_when_the_node_is_killed() {
     let mut cluster = Cluster::start().await;
-    let client = cluster.at(0);
+    let client = cluster.at(NODE_1);
     create_fast(&client).await;
     let scope = key_scope("fast");
     let armed = async |cluster: &mut Cluster, i: usize, place: &str| {
@@ -349,43 +377,48 @@ async fn s_3_3_freeze_and_unfreeze_are_atomic_when_the_node_is_killed() {
         cluster.launch(i, &[]);
         cluster.wait_serving(i).await;
     };
+
     for place in ["freeze.before", "freeze.after"] {
         let intent = client.sign_intent(RequestParams::freeze(&scope).unwrap()).unwrap();
-        armed(&mut cluster, 0, place).await;
-        cluster.at(0).freeze(&intent).await.unwrap_err();
-        restarted(&mut cluster, 0).await;
+        armed(&mut cluster, NODE_1, place).await;
+        cluster.at(NODE_1).freeze(&intent).await.unwrap_err();
+        restarted(&mut cluster, NODE_1).await;
         let done = usize::from(place == "freeze.after");
-        assert_eq!(cluster.at(0).freezes().await.unwrap().len(), done, "{place}");
+        assert_eq!(cluster.at(NODE_1).freezes().await.unwrap().len(), done, "{place}");
+
         // The others receive the freeze from the restarted node, or through the retried request.
-        let frozen = cluster.at(0).freeze(&intent).await.unwrap();
+        let frozen = cluster.at(NODE_1).freeze(&intent).await.unwrap();
         assert_eq!(frozen.rule.is_none(), done == 1, "{place}");
         for i in 0..3 {
-            wait_for_freezes(&cluster, i, 1).await;
+            wait_for_freezes(&cluster, i, ONE_FREEZE).await;
             assert_eq!(reason(sign(&cluster.at(i), message_params(place)).await), Reason::Frozen);
         }
         unfreeze(&client, &scope, &[&frozen]).await.unwrap();
     }
+
     for place in ["lift.before", "lift.after"] {
-        let frozen = freeze(&cluster.at(1), &scope).await.unwrap();
+        let frozen = freeze(&cluster.at(NODE_2), &scope).await.unwrap();
         let intent = unfreeze_intent(&client, &scope, &[&frozen]);
-        armed(&mut cluster, 0, place).await;
-        cluster.at(0).unfreeze(&intent).await.unwrap_err();
-        restarted(&mut cluster, 0).await;
-        let left = cluster.at(0).freezes().await.unwrap().len();
+        armed(&mut cluster, NODE_1, place).await;
+        cluster.at(NODE_1).unfreeze(&intent).await.unwrap_err();
+        restarted(&mut cluster, NODE_1).await;
+        let left = cluster.at(NODE_1).freezes().await.unwrap().len();
         assert_eq!(left, usize::from(place == "lift.before"), "{place}");
-        cluster.at(0).unfreeze(&intent).await.unwrap();
+
+        cluster.at(NODE_1).unfreeze(&intent).await.unwrap();
         for i in 0..3 {
-            wait_for_freezes(&cluster, i, 0).await;
+            wait_for_freezes(&cluster, i, NO_FREEZE).await;
             sign(&cluster.at(i), message_params(&format!("{place} {i}"))).await.unwrap();
         }
     }
+
     // A node that is killed while receiving the freeze does not acknowledge it. It fetches the freeze before it serves
     // again.
-    armed(&mut cluster, 1, "freeze.before").await;
-    let frozen = freeze(&cluster.at(0), &scope).await.unwrap();
+    armed(&mut cluster, NODE_2, "freeze.before").await;
+    let frozen = freeze(&cluster.at(NODE_1), &scope).await.unwrap();
     assert_eq!(frozen.told.waiting, [NodeName::parse("node-2").unwrap()]);
-    restarted(&mut cluster, 1).await;
-    assert_eq!(cluster.at(1).freezes().await.unwrap(), std::slice::from_ref(&frozen.freeze));
+    restarted(&mut cluster, NODE_2).await;
+    assert_eq!(cluster.at(NODE_2).freezes().await.unwrap(), std::slice::from_ref(&frozen.freeze));
     unfreeze(&client, &scope, &[&frozen]).await.unwrap();
     verify_logs(&cluster).await;
 }
@@ -396,17 +429,20 @@ async fn restarted_witnesses_vote_to_unfreeze_a_key() {
     let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 2, limits: None });
     (0..5).for_each(|i| cluster.launch(i, &[]));
     cluster.wait_all_serving().await;
-    create_fast(&cluster.at(0)).await;
-    let frozen = freeze(&cluster.at(0), &key_scope("fast")).await.unwrap();
-    for i in [3, 4] {
+    create_fast(&cluster.at(NODE_1)).await;
+    let frozen = freeze(&cluster.at(NODE_1), &key_scope("fast")).await.unwrap();
+
+    let witnesses = [NODE_4, NODE_5];
+    for i in witnesses {
         cluster.stop(i);
         cluster.launch(i, &[]);
         cluster.wait_serving(i).await;
-        wait_for_freezes(&cluster, i, 1).await;
+        wait_for_freezes(&cluster, i, ONE_FREEZE).await;
     }
-    cluster.kill(2);
-    unfreeze(&cluster.at(3), &key_scope("fast"), &[&frozen]).await.unwrap();
-    sign(&cluster.at(0), message_params("thawed")).await.unwrap();
+
+    cluster.kill(NODE_3);
+    unfreeze(&cluster.at(NODE_4), &key_scope("fast"), &[&frozen]).await.unwrap();
+    sign(&cluster.at(NODE_1), message_params("thawed")).await.unwrap();
 }
 
 async fn restart(cluster: &mut Cluster, i: usize) {
@@ -421,19 +457,20 @@ async fn node_without_records_freezes_keys_and_names_those_that_are_not_stopped(
     let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 2, limits: None });
     cluster.set_client_tenant("payouts-2", "other", r#"["payouts", "operators"]"#);
     let mut cluster = cluster.started().await;
-    cluster.kill(3);
-    let client = cluster.at(0);
+
+    cluster.kill(NODE_4);
+    let client = cluster.at(NODE_1);
     create_fast(&client).await;
     create_jwt(&client).await;
-    vault::create_kek(&client, "vault", 0).await.unwrap();
+    vault::create_kek(&client, "vault", NODE_1).await.unwrap();
     cards::create_domain(&client, &cards::spec("cards", cards::hybrid())).await.unwrap();
     let is_certified = async |c: Client| c.domains().await.unwrap().into_iter().find(|one| one.state != "pending");
-    poll_request(&cluster, 1, "has the token domain's certificate", is_certified).await;
-    cluster.kill(0);
-    cluster.launch(3, &[]);
-    cluster.wait_serving(3).await;
+    poll_request(&cluster, NODE_2, "has the token domain's certificate", is_certified).await;
+    cluster.kill(NODE_1);
+    cluster.launch(NODE_4, &[]);
+    cluster.wait_serving(NODE_4).await;
 
-    let witness = cluster.at(3);
+    let witness = cluster.at(NODE_4);
     let frozen = freeze(&witness, &key_scope("fast")).await.unwrap();
     assert!(witness.unstopped(&frozen).await.is_all_stopped());
     let frozen = freeze(&witness, &key_scope("cards")).await.unwrap();
@@ -442,22 +479,22 @@ async fn node_without_records_freezes_keys_and_names_those_that_are_not_stopped(
     let unstopped = witness.unstopped(&frozen).await;
     assert_eq!(unstopped.names, ["cards", "jwt", "vault"].map(key).into());
     assert!(unstopped.is_complete && !unstopped.has_hidden);
-    let report = cluster.run_json(5, "tally freeze --key cards");
+    let report = cluster.run_json(EXIT_NOT_YET_STOPPED, "tally freeze --key cards");
     assert_eq!((&report["not_yet_stopped"], &report["not_known"]), (&json!(["cards"]), &json!(false)));
 
     // Another tenant gets no names, and no all-clear either.
-    let other = cluster.client_at("payouts-2", 3);
+    let other = cluster.client_at("payouts-2", NODE_4);
     assert_eq!(reason(freeze(&other, &key_scope("cards")).await), Reason::KeyNotFound);
     assert_eq!(reason(other.not_yet_stopped(&frozen).await), Reason::Participants);
-    let text = cluster.run_text(5, "tally freeze --profile payouts-2/profile.toml");
+    let text = cluster.run_text(EXIT_NOT_YET_STOPPED, "tally freeze --profile payouts-2/profile.toml");
     assert!(text.contains("NOT YET STOPPED  keys of other tenants:") && !text.contains("vault"), "{text}");
 
     // The witness alone knows of no HSM key, and cannot rule one out.
-    [1, 2, 4].into_iter().for_each(|i| cluster.kill(i));
-    let report = cluster.run_json(5, "tally freeze");
+    [NODE_2, NODE_3, NODE_5].into_iter().for_each(|i| cluster.kill(i));
+    let report = cluster.run_json(EXIT_NOT_YET_STOPPED, "tally freeze");
     assert_eq!(report["not_known"], true);
     assert_eq!(report["not_yet_stopped"], json!(["fast", Scope::All.to_string()]));
-    cluster.kill(3);
+    cluster.kill(NODE_4);
     assert!(!witness.unstopped(&frozen).await.is_all_stopped(), "silence is no all-clear");
 }
 
@@ -465,13 +502,15 @@ async fn node_without_records_freezes_keys_and_names_those_that_are_not_stopped(
 async fn client_freezes_at_the_next_node_if_the_first_cannot_find_the_key() {
     let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 2, limits: None }).started().await;
     wait_all_connected(&cluster).await;
-    create_fast(&cluster.at(0)).await;
-    freeze(&cluster.at(4), &key_scope("fast")).await.unwrap();
+    create_fast(&cluster.at(NODE_1)).await;
+    freeze(&cluster.at(NODE_5), &key_scope("fast")).await.unwrap();
+
     // Only the second witness is left with the key's record, and it has no certificate to pass on.
     (0..3).for_each(|i| cluster.kill(i));
-    restart(&mut cluster, 3).await;
-    let client = cluster.client("payouts-1").rotated(3);
+    restart(&mut cluster, NODE_4).await;
+    let client = cluster.client("payouts-1").rotated(NODE_4);
     assert_eq!(freeze(&client, &key_scope("fast")).await.unwrap().freeze.name.by.as_str(), "node-5");
+
     // Two witnesses cannot tell a typo from a key that they have forgotten.
     assert_eq!(reason(freeze(&client, &key_scope("nothing")).await), Reason::Participants);
 }

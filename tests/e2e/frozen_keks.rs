@@ -10,7 +10,6 @@ use crate::hsm_faults::Faults;
 use tally_client::{Client, ClientError, RequestParams};
 use tally_domain::{HsmScheme, KekChange, KekNumber, Purpose, Reason, Scope};
 
-/// Waits until a version is destroyed.
 async fn wait_destroyed(client: &Client, name: &str, number: u32) {
     let description = format!("version {number} of {name} is destroyed");
     wait_until(&description, async || state(client, name, number).await == "destroyed").await;

@@ -7,7 +7,6 @@ use crate::harness::wait::wait_until;
 use tally_client::{Client, ClientError, RequestParams, RequestState};
 use tally_domain::{KekChange, KekNumber, Reason, RequestId};
 
-/// Waits until a version is destroyed.
 pub async fn wait_destroyed(client: &Client, name: &str, number: u32) {
     let is_destroyed = async || state(client, name, number).await == "destroyed";
     wait_until(&format!("version {number} of {name} is destroyed"), is_destroyed).await;

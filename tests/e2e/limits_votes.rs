@@ -1,7 +1,7 @@
 //! Vote requests sent directly to a voter, as if from a peer. The voter rejects, with a specific error, any reservation
 //! that differs from what it would charge itself.
 
-use crate::harness::cluster::{Cluster, ClusterSpec, TENANT};
+use crate::harness::cluster::{Cluster, ClusterSpec, NODE_1, NODE_2, NODE_4, TENANT};
 use crate::harness::raw::{self, reason_and_code};
 use crate::harness::requests::*;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -23,6 +23,14 @@ const LIMIT: &str = "fast-hour";
 const COUNT: u128 = 3;
 const HOUR_MS: u64 = 3_600_000;
 
+// The positions of the three units in the limit bucket.
+pub const FIRST_UNIT: u128 = 0;
+pub const SECOND_UNIT: u128 = 1;
+pub const THIRD_UNIT: u128 = 2;
+
+const LEADER: usize = NODE_1;
+const WITNESS: usize = NODE_4;
+
 /// Builds and sends vote requests on behalf of a node.
 pub struct VoteRequester<'a> {
     cluster: &'a Cluster,
@@ -35,7 +43,7 @@ impl<'a> VoteRequester<'a> {
     /// Node `from` asks node `to` about the key `fast`.
     pub async fn new(cluster: &'a Cluster, from: usize, to: usize) -> Self {
         let bundle = tally_node::load_bundle(&cluster.dir.path().join("policy")).unwrap();
-        let mut signer = PeerServiceClient::new(raw::as_node(cluster, 1, 0).await);
+        let mut signer = PeerServiceClient::new(raw::as_node(cluster, NODE_2, NODE_1).await);
         let response = signer.fetch_key(v1::FetchKeyRequest { name: "fast".into() }).await.unwrap().into_inner();
         // Signed messages have the same encoding on the wire as in the store.
         let statements = response.certificate.iter().map(prost::Message::encode_to_vec);
@@ -92,7 +100,6 @@ impl<'a> VoteRequester<'a> {
         self.peer.clone().vote(request).await.map(tonic::Response::into_inner)
     }
 
-    /// Asks for one unit.
     pub async fn request_unit(&self, intent: &SignedIntent, unit: u128) -> Result<v1::VoteResponse, Status> {
         let body = self.body(intent, Some(reservations(&charge(), unit)));
         self.request_vote(self.request(intent, body.to_bytes())).await
@@ -143,10 +150,11 @@ async fn a_vote_has_at_most_32_limit_buckets_before_edition_3() {
     let cluster = prepare_with_a_witness().with_edition(2).started().await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
-    let requester = VoteRequester::new(&cluster, 0, 3).await;
+    let requester = VoteRequester::new(&cluster, LEADER, WITNESS).await;
     let intent = requester.intent(&client, 1);
+
     assert_eq!(requester.code_and_reason(&intent, Some(in_buckets(33))).await.1, Reason::Malformed);
-    assert!(requester.request_unit(&intent, 0).await.unwrap().vote.is_some());
+    assert!(requester.request_unit(&intent, FIRST_UNIT).await.unwrap().vote.is_some());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -154,7 +162,7 @@ async fn reservation_must_match_the_voters_charge_fit_the_bucket_and_not_overlap
     let cluster = Cluster::start_with_limits(&limits()).await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
-    let requester = VoteRequester::new(&cluster, 0, 3).await;
+    let requester = VoteRequester::new(&cluster, LEADER, WITNESS).await;
     let right = charge();
 
     // A reservation past the end of the limit bucket is malformed, and one with a larger maximum does not match the
@@ -168,46 +176,58 @@ async fn reservation_must_match_the_voters_charge_fit_the_bucket_and_not_overlap
         reason_and_code(requester.request_vote(requester.request(&intent, bytes)).await),
         (Code::InvalidArgument, Reason::Malformed)
     );
+
     let violation = (Code::InvalidArgument, Reason::ProtocolViolation);
     for wrong in [
         reservations(&Charge { max: COUNT + 1, ..right.clone() }, COUNT),
-        reservations(&Charge { window_ms: HOUR_MS / 2, ..right.clone() }, 0),
-        reservations(&Charge { amount: 2, ..right.clone() }, 0),
-        reservations(&Charge { bucket: BucketId(Digest::of(b"another line")), ..right.clone() }, 0),
+        reservations(&Charge { window_ms: HOUR_MS / 2, ..right.clone() }, FIRST_UNIT),
+        reservations(&Charge { amount: 2, ..right.clone() }, FIRST_UNIT),
+        reservations(&Charge { bucket: BucketId(Digest::of(b"another line")), ..right.clone() }, FIRST_UNIT),
     ] {
         assert_eq!(requester.code_and_reason(&intent, Some(wrong)).await, violation);
     }
     assert_eq!(requester.code_and_reason(&intent, None).await, violation);
 
     // The reservation's time differs from the voter's clock.
-    for at in [now().minus(30_000), now().plus(30_000)] {
-        let skew = requester.code_and_reason(&intent, Some(reservations_at(&right, 0, at))).await;
+    let skew_ms = 30_000;
+    for at in [now().minus(skew_ms), now().plus(skew_ms)] {
+        let skew = requester.code_and_reason(&intent, Some(reservations_at(&right, FIRST_UNIT, at))).await;
         assert_eq!(skew, (Code::Unavailable, Reason::ClockSkew));
     }
 
     // The caller is not a node.
-    let outsider = VoteRequester { peer: PeerServiceClient::new(raw::as_client(&cluster, 3).await), ..requester };
-    assert_eq!(reason_and_code(outsider.request_unit(&intent, 0).await), (Code::Unauthenticated, Reason::UnknownNode));
-    let requester = VoteRequester { peer: PeerServiceClient::new(raw::as_node(&cluster, 0, 3).await), ..outsider };
+    let outsider = VoteRequester { peer: PeerServiceClient::new(raw::as_client(&cluster, WITNESS).await), ..requester };
+    assert_eq!(
+        reason_and_code(outsider.request_unit(&intent, FIRST_UNIT).await),
+        (Code::Unauthenticated, Reason::UnknownNode)
+    );
+    let requester =
+        VoteRequester { peer: PeerServiceClient::new(raw::as_node(&cluster, LEADER, WITNESS).await), ..outsider };
 
-    // A valid reservation gets a vote, and then excludes other requests. Repeating it yields the same vote.
-    let first = requester.request_unit(&intent, 0).await.unwrap();
+    // A valid reservation gets a vote, and then excludes other requests.
+    let first = requester.request_unit(&intent, FIRST_UNIT).await.unwrap();
     assert!(first.vote.is_some());
+
     let second = requester.intent(&client, 2);
-    let over_it = requester.request_unit(&second, 0).await.unwrap();
+    let over_it = requester.request_unit(&second, FIRST_UNIT).await.unwrap();
     let unit = [0u128.to_be_bytes(), 1u128.to_be_bytes()].concat();
     assert!(over_it.vote.is_none());
     assert_eq!(over_it.in_the_way[0].line, right.bucket.0.0);
     assert_eq!(over_it.in_the_way[0].taken, [unit]);
-    assert!(requester.request_unit(&second, 1).await.unwrap().vote.is_some());
+    assert!(requester.request_unit(&second, SECOND_UNIT).await.unwrap().vote.is_some());
 
     // A request may move its reservation to another range, and back.
-    for unit in [2, 0] {
+    for unit in [THIRD_UNIT, FIRST_UNIT] {
         assert!(requester.request_unit(&intent, unit).await.unwrap().vote.is_some());
     }
+
     // Another intent under the same id.
     let other = client.sign_intent(message_params("something else").request_id(RequestId([2; 16]))).unwrap();
-    assert_eq!(requester.code_and_reason(&other, Some(reservations(&right, 2))).await.1, Reason::RequestIdConflict);
+    assert_eq!(
+        requester.code_and_reason(&other, Some(reservations(&right, THIRD_UNIT))).await.1,
+        Reason::RequestIdConflict
+    );
+
     // A node whose operator has other rules.
     let mut request = v1::VoteRequest { bundle_digest: vec![0; 32], ..Default::default() };
     assert_eq!(reason_and_code(requester.peer.clone().vote(request.clone()).await).1, Reason::BundleMismatch);

@@ -5,7 +5,7 @@ use crate::cancelled::tally_json;
 use crate::child_keys::taproot_output_key;
 use crate::harness::cluster::{Cluster, ClusterSpec};
 use crate::harness::requests::*;
-use crate::kills::crash_at;
+use crate::kills::{Crash, LEADER, PARTNER, sign_despite_crash};
 use crate::signing::export_logs;
 use secp256k1::schnorr;
 use tally_audit::event::Event;
@@ -88,8 +88,10 @@ async fn digest_list_is_signed_under_one_vote_and_charged_per_digest() {
     let (code, printed) = tally_json(&cluster, &["sign", "stamp", "--raw-digests", file.to_str().unwrap()]);
     assert_eq!((code, &printed["signatures"][99]["signed_bytes"]), (Some(0), &format!("{:064x}", 100).into()));
 
-    for (n, (place, victim)) in (1..).zip([("release.before", 1), ("release.after", 1), ("complete.before", 0)]) {
-        crash_at(&mut cluster, RequestId([n; 16]), list_params(&digests(4)), place, victim, false).await;
+    let crashes = [(PARTNER, "release.before"), (PARTNER, "release.after"), (LEADER, "complete.before")];
+    for (n, (victim, failpoint)) in (1..).zip(crashes) {
+        let crash = Crash { victim, failpoint, spare_is_up: false };
+        sign_despite_crash(&mut cluster, RequestId([n; 16]), list_params(&digests(4)), crash).await;
     }
     let bundle = tally_node::load_bundle(&cluster.dir.path().join("policy")).unwrap();
     let reports = verify_together(bundle.roster(), &export_logs(&cluster).await).unwrap();

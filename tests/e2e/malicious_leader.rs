@@ -1,9 +1,10 @@
 //! A malicious leader with a valid peer TLS certificate sends false limit reservations. Each node rejects them with a
 //! specific reason.
 
-use crate::harness::cluster::Cluster;
+use crate::harness::cluster::{Cluster, NODE_1, NODE_2, NODE_3, NODE_4};
 use crate::harness::raw;
 use crate::harness::requests::*;
+use crate::limits_votes::{FIRST_UNIT, SECOND_UNIT};
 use std::collections::HashMap;
 use tally_client::SignedIntent;
 use tally_domain::dsse::{Envelope, Signature};
@@ -24,6 +25,9 @@ use tonic_types::StatusExt;
 /// Three messages an hour.
 const LIMITS: &str = "[[limit]]\nid = \"three\"\nkey = \"fast\"\ncount = 3\nper = \"1h\"\n";
 
+const MALICIOUS_LEADER: usize = NODE_1;
+const WITNESS: usize = NODE_4;
+
 /// Starts three signers and a witness, with a velocity limit on the key `fast`.
 async fn cluster_with_limit() -> Cluster {
     start_limited(Cluster::prepare(4)).await
@@ -36,6 +40,7 @@ async fn start_limited(mut cluster: Cluster) -> Cluster {
     let (signers, last) = roster.split_at(roster.rfind("role = \"signer\"").unwrap());
     let witness = last.replacen("signer", "witness", 1);
     std::fs::write(policy.join("roster.toml"), format!("{signers}{witness}")).unwrap();
+
     for i in 0..4 {
         cluster.launch(i, &[]);
     }
@@ -73,7 +78,7 @@ struct Leader {
 
 impl Leader {
     async fn at(cluster: &Cluster, node: usize) -> Self {
-        let mut own = PeerServiceClient::new(raw::as_node(cluster, 1, 0).await);
+        let mut own = PeerServiceClient::new(raw::as_node(cluster, NODE_2, NODE_1).await);
         let response = own.fetch_key(v1::FetchKeyRequest { name: "fast".into() }).await.unwrap().into_inner();
         let envelope = |e: v1::Envelope| Envelope {
             payload: e.payload,
@@ -87,7 +92,7 @@ impl Leader {
             boot_cert: s.boot_cert.map(envelope),
         });
         Self {
-            peer: PeerServiceClient::new(raw::as_node(cluster, 0, node).await),
+            peer: PeerServiceClient::new(raw::as_node(cluster, MALICIOUS_LEADER, node).await),
             bundle: bundle(cluster),
             certificate: KeyCertificate { signed_records: statements.collect() },
         }
@@ -154,7 +159,7 @@ fn error_details<T: std::fmt::Debug>(outcome: Result<T, Status>) -> (Code, Reaso
     (code, reason, facts.unwrap_or_default())
 }
 
-fn signed_intent(cluster: &Cluster, id: u8) -> SignedIntent {
+fn intent_with_id(cluster: &Cluster, id: u8) -> SignedIntent {
     cluster.client("payouts-1").seal(message_params(&format!("message {id}")).request_id(RequestId([id; 16]))).unwrap()
 }
 
@@ -171,27 +176,30 @@ fn out_of_range_reservations(reservations: &Reservations) -> Vec<u8> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s_2_1_voter_rejects_every_forged_proposal_and_accepts_charges_that_match_its_own() {
     let cluster = cluster_with_limit().await;
-    let mut witness = Leader::at(&cluster, 3).await;
-    let first = signed_intent(&cluster, 1);
-    let second = signed_intent(&cluster, 2);
-    let good = witness.body(&first, reservations(&charge(), 0, now()));
+    let mut witness = Leader::at(&cluster, WITNESS).await;
+    let first = intent_with_id(&cluster, 1);
+    let second = intent_with_id(&cluster, 2);
+    let good = witness.body(&first, reservations(&charge(), FIRST_UNIT, now()));
 
     let violation = (Code::InvalidArgument, Reason::ProtocolViolation);
     let attacks = [
         (VoteBody { reservations: None, ..good.clone() }, "limit three applies but has no reservation"),
         (
-            VoteBody { reservations: Some(reservations(&Charge { max: 30, ..charge() }, 0, now())), ..good.clone() },
-            "the reservation on limit three does not match this node's charge",
-        ),
-        (
             VoteBody {
-                reservations: Some(reservations(&Charge { window_ms: 1_000, ..charge() }, 0, now())),
+                reservations: Some(reservations(&Charge { max: 30, ..charge() }, FIRST_UNIT, now())),
                 ..good.clone()
             },
             "the reservation on limit three does not match this node's charge",
         ),
         (
-            witness.body(&second, reservations(&charge(), 0, now())),
+            VoteBody {
+                reservations: Some(reservations(&Charge { window_ms: 1_000, ..charge() }, FIRST_UNIT, now())),
+                ..good.clone()
+            },
+            "the reservation on limit three does not match this node's charge",
+        ),
+        (
+            witness.body(&second, reservations(&charge(), FIRST_UNIT, now())),
             "the requested vote does not match this node's own decision",
         ),
         (
@@ -203,24 +211,27 @@ async fn s_2_1_voter_rejects_every_forged_proposal_and_accepts_charges_that_matc
         let (code, reason, facts) = error_details(witness.request_vote(&cluster, &first, attack.to_bytes()).await);
         assert_eq!(((code, reason), facts["detail"].as_str()), (violation, expected_text));
     }
-    let old = VoteBody { reservations: Some(reservations(&charge(), 0, now().minus(86_400_000))), ..good.clone() };
+
+    let day_ms = 86_400_000;
+    let old = VoteBody { reservations: Some(reservations(&charge(), FIRST_UNIT, now().minus(day_ms))), ..good.clone() };
     let (code, reason, facts) = error_details(witness.request_vote(&cluster, &first, old.to_bytes()).await);
     assert_eq!((code, reason), (Code::Unavailable, Reason::ClockSkew));
     assert!(facts["detail"].starts_with("the timestamp of the limit reservations is 1 day"), "{facts:?}");
 
     // A valid request still gets a vote, and a retry gets the same one. A conflicting request gets the reserved ranges
     // instead.
-    let good = witness.body(&first, reservations(&charge(), 0, now()));
+    let good = witness.body(&first, reservations(&charge(), FIRST_UNIT, now()));
     let vote = witness.request_vote(&cluster, &first, good.to_bytes()).await.unwrap();
     assert!(vote.vote.is_some() && vote.in_the_way.is_empty());
     assert_eq!(witness.request_vote(&cluster, &first, good.to_bytes()).await.unwrap().vote, vote.vote);
-    let over = witness.body(&second, reservations(&charge(), 0, now()));
+
+    let over = witness.body(&second, reservations(&charge(), FIRST_UNIT, now()));
     let met = witness.request_vote(&cluster, &second, over.to_bytes()).await.unwrap();
     assert!(met.vote.is_none());
     assert_eq!(met.in_the_way[0].taken, [[0u128.to_be_bytes(), 1u128.to_be_bytes()].concat()]);
 
     // A witness has no share: it joins no session.
-    let session = witness.proposal(&cluster, &second, reservations(&charge(), 1, now()).to_bytes());
+    let session = witness.proposal(&cluster, &second, reservations(&charge(), SECOND_UNIT, now()).to_bytes());
     let (code, reason, facts) = error_details(witness.peer.propose_sign(session).await);
     assert_eq!((code, reason, facts["node"].as_str()), (Code::Unavailable, Reason::NotASigner, "node-4"));
 }
@@ -228,15 +239,17 @@ async fn s_2_1_voter_rejects_every_forged_proposal_and_accepts_charges_that_matc
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s_2_1_signer_rejects_every_forged_proposal_and_still_signs_the_valid_request() {
     let cluster = cluster_with_limit().await;
-    let mut signer = Leader::at(&cluster, 1).await;
-    let intent = signed_intent(&cluster, 1);
-    let good = reservations(&charge(), 0, now());
+    let mut signer = Leader::at(&cluster, NODE_2).await;
+    let intent = intent_with_id(&cluster, 1);
+    let good = reservations(&charge(), FIRST_UNIT, now());
 
     let outside = signer.proposal(&cluster, &intent, out_of_range_reservations(&good));
     let (code, reason, facts) = error_details(signer.peer.propose_sign(outside).await);
     assert_eq!((code, reason, facts["field"].as_str()), (Code::InvalidArgument, Reason::Malformed, "claims"));
 
-    let longer = reservations(&Charge { max: 30, ..charge() }, 29, now());
+    let larger_bucket = Charge { max: 30, ..charge() };
+    let last_unit = larger_bucket.max - 1;
+    let longer = reservations(&larger_bucket, last_unit, now());
     for (bytes, expected_text) in [
         (Vec::new(), "limit three applies but has no reservation"),
         (longer.to_bytes(), "the reservation on limit three does not match this node's charge"),
@@ -275,21 +288,25 @@ async fn voter_cannot_be_made_to_forget_the_intent_bound_to_a_request_id() {
     let of_one_id = |text| client.sign_intent(message_params(text).request_id(RequestId([7; 16]))).unwrap();
     let first = of_one_id("one");
     let second = of_one_id("another");
+
     // Node 1 gets node 3's vote for the first intent, with nodes 1 and 2 as signers. It never announces a signature.
-    let mut leader = Leader::at(&cluster, 2).await;
-    let body = leader.body(&first, reservations(&charge(), 0, now()));
+    let mut leader = Leader::at(&cluster, NODE_3).await;
+    let body = leader.body(&first, reservations(&charge(), FIRST_UNIT, now()));
     assert!(leader.request_vote(&cluster, &first, body.to_bytes()).await.unwrap().vote.is_some());
+
     // While isolated, node 1 binds the request ID to the second intent.
-    cluster.kill(1);
-    for i in [2, 3] {
+    cluster.kill(NODE_2);
+    for i in [NODE_3, NODE_4] {
         cluster.set_paused(i, true);
     }
-    cluster.at(0).sign(&second).await.unwrap_err();
-    for i in [2, 3] {
+    cluster.at(NODE_1).sign(&second).await.unwrap_err();
+    for i in [NODE_3, NODE_4] {
         cluster.set_paused(i, false);
     }
+
     // Node 3 leads the first intent, and node 1 reports that the ID belongs to another intent.
-    assert_eq!(reason(cluster.at(2).sign(&first).await), Reason::RequestIdConflict);
+    assert_eq!(reason(cluster.at(NODE_3).sign(&first).await), Reason::RequestIdConflict);
+
     // Node 3 still remembers its vote, so the second intent fails too.
-    assert_eq!(reason(cluster.at(0).sign(&second).await), Reason::RequestIdConflict);
+    assert_eq!(reason(cluster.at(NODE_1).sign(&second).await), Reason::RequestIdConflict);
 }

@@ -1,8 +1,9 @@
 //! The main job: make keys, sign what policy permits, refuse the rest, survive restarts, and prove it all from the
 //! logs.
 
-use crate::harness::cluster::Cluster;
+use crate::harness::cluster::{Cluster, NODE_1};
 use crate::harness::requests::*;
+use libc::{EXIT_FAILURE, EXIT_SUCCESS};
 use tally_audit_verify::verify::{ExportedLog, verify_together};
 use tally_client::RequestParams;
 use tally_domain::{DerivationPath, NodeName, Reason};
@@ -20,14 +21,16 @@ async fn three_nodes_sign_and_refuse_under_edition_1_with_the_legacy_engine() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_signature_has_a_proof_that_verifies_offline() {
     let cluster = Cluster::start().await;
-    create_fast(&cluster.at(0)).await;
+    create_fast(&cluster.at(NODE_1)).await;
     std::fs::write(cluster.file("hello"), "hello").unwrap();
-    let signed = cluster.run_json(0, "tally sign fast --message hello --proof hello.proof --proof-wait 2m");
+
+    let signed = cluster.run_json(EXIT_SUCCESS, "tally sign fast --message hello --proof hello.proof --proof-wait 2m");
     let signature = signed["signature"].as_str().unwrap();
     let verify = format!("tally audit proof hello.proof --bundle policy --content hello --signature {signature}");
-    cluster.run_json(0, &verify);
+    cluster.run_json(EXIT_SUCCESS, &verify);
+
     std::fs::write(cluster.file("hello"), "goodbye").unwrap();
-    assert!(cluster.run_text(1, &verify).contains("differs from the intent's content"));
+    assert!(cluster.run_text(EXIT_FAILURE, &verify).contains("differs from the intent's content"));
 }
 
 async fn sign_refuse_and_restart(mut cluster: Cluster) {
@@ -36,11 +39,12 @@ async fn sign_refuse_and_restart(mut cluster: Cluster) {
     let fast = create_fast(&client).await;
 
     // ECDSA, at the key and at a child, with an independent recovery and a stock BIP-32.
-    let signed = sign(&client, pay(0, 250)).await.unwrap();
+    let signed = sign(&client, Payment { nonce: 0, whole_usdc: 250 }.params()).await.unwrap();
     assert_eq!(signed.rule, "payouts-small");
     assert_eq!(recover_public_key(&signed), hot);
+
     let path = DerivationPath::parse("m/0/7").unwrap();
-    let child = sign(&client, pay(1, 250).path(path.clone())).await.unwrap();
+    let child = sign(&client, Payment { nonce: 1, whole_usdc: 250 }.params().path(path.clone())).await.unwrap();
     let xpub: bip32::XPub = client.key(&key("hot")).await.unwrap().xpub().unwrap().parse().unwrap();
     let expected = [0, 7].iter().fold(xpub, |k, i| k.derive_child(bip32::ChildNumber(*i)).unwrap());
     assert_eq!(recover_public_key(&child), expected.to_bytes());
@@ -53,11 +57,14 @@ async fn sign_refuse_and_restart(mut cluster: Cluster) {
     verify_ed25519(&fast, b"p-256", &sign(&other, message_params("p-256")).await.unwrap().signature);
 
     // Denials name the rule and the condition. Content that cannot be decoded is opaque.
-    let refused = sign(&client, pay(2, 5_000)).await.unwrap_err();
+    let refused = sign(&client, Payment { nonce: 2, whole_usdc: 5_000 }.params()).await.unwrap_err();
     let refused = refused.refused().unwrap();
     assert_eq!((refused.reason, refused.metadata["rule"].as_str()), (Reason::PolicyDenied, "payouts-small"));
     assert!(refused.metadata["condition"].contains("1000"), "{:?}", refused.metadata);
-    let unknown = RequestParams::sign_evm(key("hot"), "eip155:1", call(1, 3, vec![0xde, 0xad, 0xbe, 0xef]));
+
+    let chain_id = 1;
+    let nonce = 3;
+    let unknown = RequestParams::sign_evm(key("hot"), "eip155:1", call(chain_id, nonce, vec![0xde, 0xad, 0xbe, 0xef]));
     assert_eq!(reason(sign(&client, unknown).await), Reason::TxOpaque);
 
     // The same keys sign after all have been killed and started again.
@@ -67,7 +74,8 @@ async fn sign_refuse_and_restart(mut cluster: Cluster) {
     }
     cluster.wait_all_serving().await;
     let client = cluster.client("payouts-1");
-    assert_eq!(recover_public_key(&sign(&client, pay(4, 1)).await.unwrap()), hot);
+    let signed = sign(&client, Payment { nonce: 4, whole_usdc: 1 }.params()).await.unwrap();
+    assert_eq!(recover_public_key(&signed), hot);
     verify_ed25519(&fast, b"again", &sign(&client, message_params("again")).await.unwrap().signature);
 
     verify_logs(&cluster).await;

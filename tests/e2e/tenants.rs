@@ -205,7 +205,6 @@ max = "1_000"
 per = "24h"
 "#;
 
-/// A calling client.
 struct Caller {
     client: Client,
     intent_key: SigningKey,

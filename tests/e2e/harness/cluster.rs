@@ -21,6 +21,13 @@ pub const TENANT: &str = "acme";
 pub const VENDOR: &str = "0x1111111111111111111111111111111111111111";
 pub const USDC: &str = "0xa0b86991c6218b36c1d19d4a2e9eb0ce3606eb48";
 
+// The harness addresses a node by its index, which is one less than the number in its name.
+pub const NODE_1: usize = 0;
+pub const NODE_2: usize = 1;
+pub const NODE_3: usize = 2;
+pub const NODE_4: usize = 3;
+pub const NODE_5: usize = 4;
+
 /// The lines of `bundle.toml` that select edition 3 and the native ECDSA engine.
 pub const NATIVE_ENGINE: &str = "edition = 3\necdsa_engine = \"native\"\n";
 
@@ -309,7 +316,6 @@ impl Cluster {
         std::fs::read_to_string(self.proc(i, name))
     }
 
-    /// A node's process ID.
     pub fn pid(&self, i: usize) -> u32 {
         self.nodes[i].child.as_ref().unwrap().id()
     }
@@ -326,7 +332,6 @@ impl Cluster {
         kill_process(pid, if frozen { Signal::STOP } else { Signal::CONT }).unwrap();
     }
 
-    /// SIGHUP.
     pub fn sighup(&self, i: usize) {
         use rustix::process::{Pid, Signal, kill_process};
         kill_process(Pid::from_child(self.nodes[i].child.as_ref().unwrap()), Signal::HUP).unwrap();

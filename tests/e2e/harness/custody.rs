@@ -15,7 +15,6 @@ pub fn recovery_share_args(i: usize) -> String {
     format!("--part node-{0}.part-1 --part node-{0}.part-3", i + 1)
 }
 
-/// The backup directory of node `i`.
 pub fn backup_dir(i: usize) -> String {
     format!("medium-{}", i + 1)
 }

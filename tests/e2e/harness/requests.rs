@@ -39,6 +39,18 @@ pub fn pay(nonce: u64, whole_usdc: u128) -> RequestParams {
     RequestParams::sign_evm(key("hot"), "eip155:1", usdc(1, nonce, whole_usdc * 1_000_000))
 }
 
+/// A transfer of USDC from the key `hot` to the vendor.
+pub struct Payment {
+    pub nonce: u64,
+    pub whole_usdc: u128,
+}
+
+impl Payment {
+    pub fn params(self) -> RequestParams {
+        pay(self.nonce, self.whole_usdc)
+    }
+}
+
 pub fn message_params(text: &str) -> RequestParams {
     RequestParams::sign_message(key("fast"), text.as_bytes().to_vec())
 }

@@ -121,7 +121,6 @@ pub fn metrics(port: u16) -> String {
     http(port, "GET /metrics HTTP/1.1\r\nhost: 127.0.0.1\r\n\r\n")
 }
 
-/// A node's current metrics.
 pub fn node_metrics(cluster: &Cluster, i: usize) -> String {
     metrics(port(cluster, i))
 }
