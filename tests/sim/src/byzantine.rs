@@ -57,7 +57,6 @@ pub enum Stage {
     Hello,
     /// The threshold protocol.
     Offline,
-    /// Votes.
     Vote,
     /// Partial signatures.
     Combine,

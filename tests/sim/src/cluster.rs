@@ -54,7 +54,6 @@ pub(crate) struct ScheduledCall {
     pub(crate) envelope: Envelope,
 }
 
-/// The cluster.
 pub struct Cluster {
     /// The parts that do not change.
     pub world: Arc<World>,
@@ -180,7 +179,6 @@ impl Cluster {
         }
     }
 
-    /// Whether a node is up.
     pub fn is_up(&self, name: &NodeName) -> bool {
         self.nodes[name].running.is_some()
     }
@@ -426,7 +424,6 @@ impl Cluster {
         attacker || self.malicious_member.as_ref().is_some_and(|malicious_member| malicious_member.node == *this_node)
     }
 
-    /// Crashes a node.
     pub fn crash(&mut self, this_node: &NodeName) {
         self.nodes.get_mut(this_node).expect("a node").crash(self.disabled_guard == Some(Guard::VolatilePairings));
     }

@@ -21,7 +21,6 @@ use tally_signer::sign_session::Event;
 
 /// A cluster with one key, as its nodes have it on their disks.
 pub struct Genesis {
-    /// The cluster.
     pub world: Arc<World>,
     /// Each node's disk.
     pub journals: BTreeMap<NodeName, Journal>,
@@ -32,7 +31,6 @@ pub struct Genesis {
 /// A node that stops sending at some point during key generation.
 #[derive(Debug, Clone)]
 pub struct Silence {
-    /// The silent node.
     pub node: NodeName,
     /// The first round of the threshold protocol in which it is silent, or 0 for the handshake. With `None`, it only
     /// withholds its signature on the record.

@@ -30,7 +30,6 @@ use tally_signer::sign_session::SignInputs;
 /// A session that failed at one node.
 #[derive(Debug, Clone)]
 pub struct FailureRecord {
-    /// The node.
     pub node: NodeName,
     /// The error that ended the session, as the session describes it.
     pub error: String,
@@ -49,7 +48,6 @@ fn presignature_part_id(node: &NodeName, presignature: Digest) -> Digest {
     Digest::of(&[node.as_str().as_bytes(), &presignature.0].concat())
 }
 
-/// The history of a run.
 pub struct History {
     pub(crate) world: Arc<World>,
     /// Descriptions of the violated invariants.
@@ -208,7 +206,6 @@ impl History {
         }
     }
 
-    /// Notes a session's key.
     pub(crate) fn record_session_key(&mut self, session: SessionKey, key: &KeyName) {
         self.keys.insert(session, key.clone());
     }

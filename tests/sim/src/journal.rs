@@ -37,7 +37,6 @@ pub struct StoredKey {
     pub record: Vec<u8>,
     /// This node's share.
     pub share: Vec<u8>,
-    /// Pending or active.
     pub state: KeyState,
 }
 
@@ -121,7 +120,6 @@ impl Journal {
         self.rows.requests.get(key).cloned()
     }
 
-    /// A request's tombstone.
     pub fn tombstone(&self, key: &RequestKey) -> Option<&Tombstone> {
         self.rows.retention.tombstones.get(key)
     }
@@ -186,7 +184,6 @@ impl Journal {
         }
     }
 
-    /// All keys.
     pub fn keys(&self) -> impl Iterator<Item = (&KeyName, StoredKey)> {
         self.rows.keys.iter().map(|(name, row)| {
             (name, StoredKey { record: row.record.clone(), share: row.sealed_share.clone(), state: row.state })

@@ -29,7 +29,6 @@ pub struct HonestResponse {
     pub refusal: Option<Refusal>,
 }
 
-/// The malicious leader and its state.
 pub(crate) struct MaliciousLeader {
     pub(crate) node: NodeName,
     /// `None` while it behaves correctly.

@@ -22,7 +22,6 @@ use tally_signer::state_sync;
 /// Names a client's call.
 pub(crate) type CallId = u64;
 
-/// One node.
 pub(crate) struct Node {
     pub(crate) journal: Journal,
     /// The journal state that survives a crash, if some writes are not flushed.
@@ -129,12 +128,10 @@ impl RunningNode {
             .insert(record.name.clone(), LoadedKey { record: Arc::new(record), state: KeyState::Active, share: None });
     }
 
-    /// All keys.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &LoadedKey> {
         self.keys.values()
     }
 
-    /// The key of that name.
     pub(crate) fn key(&self, name: &KeyName) -> Option<LoadedKey> {
         self.keys.get(name).cloned()
     }

@@ -77,7 +77,6 @@ decimals = 18
 pub struct Limit {
     /// Bytes.
     pub max: u128,
-    /// Window, in milliseconds.
     pub window_ms: u64,
 }
 
@@ -92,7 +91,6 @@ pub struct World {
     pub names: Vec<NodeName>,
     /// How many of them hold shares.
     pub signers: usize,
-    /// The limit, if there is one.
     pub limit: Option<Limit>,
     /// Whether the key signs lists of raw digests in place of messages.
     signs_lists: bool,
@@ -243,7 +241,6 @@ impl World {
         Ok(vec![Charge { bucket: BucketId::of(&limit, &[]), limit, max, window_ms, amount }])
     }
 
-    /// The limit's name.
     pub(crate) fn limit_id(&self) -> LimitId {
         LimitId::parse("bytes").expect("a name")
     }
