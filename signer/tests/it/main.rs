@@ -12,6 +12,7 @@ mod admission;
 mod approvals;
 mod ballots;
 mod ceremonies;
+mod equivalent_votes;
 mod fence;
 mod frozen;
 mod frozen_keks;
