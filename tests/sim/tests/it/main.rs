@@ -19,6 +19,7 @@ mod interrupted_checks;
 mod issue_time;
 mod limits;
 mod malicious_leader;
+mod member_refusals;
 mod pairings;
 mod presignatures;
 mod restored;
