@@ -182,6 +182,31 @@ fn the_recovery_id_is_the_one_that_libsecp256k1_recovers_with() {
     }
 }
 
+/// The library also reads SEC 1's compact form, which has the tag 5.
+#[test]
+fn no_tag_makes_a_threshold_key_another_point_than_the_two_with_its_x() {
+    let point = secp256k1::SecretKey::from_byte_array([7; 32]).unwrap().public_key(secp256k1::SECP256K1).serialize();
+    let with_tag = |tag: u8| PublicKey::from_threshold(&[&[tag], &point[1..]].concat()).map(|key| key.to_spki());
+    let compressed = [with_tag(2).unwrap(), with_tag(3).unwrap()];
+
+    for tag in 0..=u8::MAX {
+        assert!(with_tag(tag).ok().is_none_or(|key| compressed.contains(&key)), "tag {tag}");
+    }
+}
+
+/// The field's order is 2^255 - 19, so each y below 19 has a second encoding. Those of small order would verify forged
+/// signatures, and nobody knows the private keys of the others.
+#[test]
+fn ed25519_keys_of_small_order_are_refused_in_their_second_encoding_too() {
+    for y in [0, 1] {
+        let mut order_plus_y = [0xff; 32];
+        order_plus_y[0] = 0xed + y;
+        order_plus_y[31] = 0x7f;
+
+        assert!(tally_domain::dsse::VerifyingKey::ed25519(&order_plus_y).is_err(), "y = {y}");
+    }
+}
+
 #[test]
 fn only_secp256k1_has_signatures_with_v() {
     let shares = secp256k1::SecretKey::from_byte_array([7; 32]).unwrap().public_key(secp256k1::SECP256K1).serialize();
