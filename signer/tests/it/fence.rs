@@ -204,7 +204,7 @@ fn later_incarnation_must_have_the_log_entry_sent_with_the_last_vote() {
     let mut peer = Peer::of(&w, &fifth, &log[..SEEN]);
     let leaf = entry_of_last_vote(&log);
     peer.record.signed.entry = Some(leaf.sign(fifth.key(), fifth.cert()));
-    let without_entry = &log[..VOTED_AT - 1];
+    let without_entry = &log[..VOTED_AT];
     let with_entry = &log[..=VOTED_AT];
 
     // A vote may overtake a heartbeat of the same incarnation.
