@@ -142,6 +142,11 @@ fn the_tutorials_print_what_their_pages_show() {
 }
 
 #[test]
+fn the_readme_prints_what_it_shows() {
+    Terminal::new().follow(include_str!("../../README.md"));
+}
+
+#[test]
 fn only_the_masked_parts_of_the_output_may_differ() {
     let expected = ["id ... ok", "  ...", "end"];
     assert!(output_matches(&expected, &["id 7 ok", "end"]));
