@@ -8,8 +8,8 @@ use anyhow::Context as _;
 use super::Finding;
 use super::tree::files;
 
-/// The length of these pages in release 0.4.0, as `wc -w` counts it. It may be lowered, but not raised.
-pub const WORDS_MAX: usize = 114_977;
+/// About a day's reading, as `wc -w` counts it. It may be lowered, but not raised.
+pub const WORDS_MAX: usize = 110_000;
 
 /// The table of contents, and the pages for look-up and for developers. Every other page is a user's page.
 const EXEMPT: [&str; 4] = ["SUMMARY.md", "reference", "internals", "adr"];
