@@ -1,6 +1,7 @@
 """Random histories of a merchant: imports, checkouts and forwards, with kills and restores.
 
-Run it like payments.py. docs/internals/testing.md describes the test, and the variables that select its seeds.
+Run it as `python merchant.py PROGRAMS EMPTY_FOLDER`. docs/internals/testing.md describes the test, and the variables
+that select its seeds.
 """
 
 import itertools

@@ -6,11 +6,16 @@ use std::process::Command;
 /// Set by `cargo xtask long tools`.
 const LONG_RUN: &str = "TALLY_LONG_RUN";
 
-/// Runs a script of `clients/test`. Its first arguments are the programs' directory and an empty folder.
+/// Runs a script of `clients/test`.
 pub fn run_script(name: &str, configure: impl FnOnce(&mut Command) -> &mut Command) {
+    run_script_in("clients/test", name, configure);
+}
+
+/// Runs a script in a folder of the checkout. Its first arguments are the programs' directory and an empty folder.
+pub fn run_script_in(scripts: &str, name: &str, configure: impl FnOnce(&mut Command) -> &mut Command) {
     let folder = tempfile::tempdir().unwrap();
     let mut python = Command::new(stock::for_packages());
-    python.arg("-B").arg(tally_checkout::path("clients/test").join(name));
+    python.arg("-B").arg(tally_checkout::path(scripts).join(name));
     python.arg(tally_checkout::programs()).arg(folder.path());
     python.env_remove("TALLY_PROFILE").env("TALLY_CACHE", stock::cache::directory()).envs(programs::digest_env());
     let output = configure(&mut python).output().unwrap();

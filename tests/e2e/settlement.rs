@@ -1,7 +1,15 @@
-//! `tally send` and `tally reconcile` with a cluster and real chains. The scripts are in `clients/test`.
+//! `tally send` and `tally reconcile` with a cluster and real chains. The scripts are in `tests/settlement`.
 
 use crate::harness::{programs, released, stock};
-use crate::packages::run_script;
+use crate::packages::run_script_in;
+use std::process::Command;
+
+/// The scripts import the cluster and other shared modules from `clients/test`.
+fn run_script(name: &str, configure: impl FnOnce(&mut Command) -> &mut Command) {
+    run_script_in("tests/settlement", name, |python| {
+        configure(python.env("PYTHONPATH", tally_checkout::path("clients/test")))
+    });
+}
 
 /// With `TALLY_LONG_RUN` set, as by `cargo xtask long settlement`, the script also runs its slow tests.
 #[test]

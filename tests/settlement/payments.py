@@ -1,7 +1,11 @@
 """Random histories of payments and faults: each payment is made once, and what the programs report is true.
 
-Run it as `python payments.py PROGRAMS EMPTY_FOLDER`. The variable ANVIL names the anvil program, and LIBFAKETIME the
-library libfaketimeMT. docs/internals/testing.md describes the test, and the variables that select its seeds.
+Run it from the repository's root:
+
+    PYTHONPATH=clients/test python tests/settlement/payments.py PROGRAMS EMPTY_FOLDER
+
+The variable ANVIL names the anvil program, and LIBFAKETIME the library libfaketimeMT. docs/internals/testing.md
+describes the test, and the variables that select its seeds.
 """
 
 import itertools

@@ -1,8 +1,12 @@
 """A cluster, a private EVM chain and the programs, for the tests of `tally reconcile` and `tally send`.
 
 A file settlement_NAME.py may define `RULES`, `LIMITS` and `FILES` (text for other policy files), and ends with
-`settlement.main(sys.modules[__name__])`. It then runs alone as `python FILE PROGRAMS EMPTY_FOLDER [TEST...]`. This file
-runs all of them on one cluster. The variable ANVIL names the anvil program.
+`settlement.main(sys.modules[__name__])`. It then runs alone, from the repository's root:
+
+    PYTHONPATH=clients/test python FILE PROGRAMS EMPTY_FOLDER [TEST...]
+
+This file runs all of them on one cluster. The variable ANVIL names the anvil program. Every script in this folder needs
+that PYTHONPATH, for cluster.py and the other modules that it shares with the tests of the clients.
 """
 
 import importlib

@@ -1,4 +1,4 @@
-//! The Rust SDK replaces its certificates while it runs. `clients/test/settlement_reload.py` tests the programs.
+//! The Rust SDK replaces its certificates while it runs. `tests/settlement/settlement_reload.py` tests the programs.
 
 use crate::harness::certs::{Authority, IssuedCert};
 use crate::harness::cluster::{CLUSTER, Cluster};

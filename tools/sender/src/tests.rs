@@ -1,4 +1,4 @@
-//! The rules that need neither a cluster nor a chain. clients/test/settlement_send.py tests the rest.
+//! The rules that need neither a cluster nor a chain. tests/settlement/settlement_send.py tests the rest.
 
 use crate::config::Config;
 use crate::fees::{Fees, Floor, Market, Part, gas_limit, generous_gas_limit, price_cap};
