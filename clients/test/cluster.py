@@ -1,7 +1,9 @@
-"""A development cluster on private ports, for the tests of the SDKs, the agent and the PKCS#11 module.
+"""A development cluster on private ports, for the tests in this folder and in tests/settlement, and for the benchmarks.
 
 A test file defines `RULES`, gets its cluster from `shared()`, and ends with `main(RULES)`. It then runs alone as
 `python FILE PROGRAMS EMPTY_FOLDER [TEST...]`, and with the other files on one cluster through entry_points.py.
+
+xtask/scripts/bench runs with the system's Python, so this file and processor.py may import only the standard library.
 """
 
 import json
@@ -9,6 +11,7 @@ import os
 import re
 import shlex
 import signal
+import socket
 import subprocess
 import sys
 import time
@@ -45,12 +48,57 @@ def wait_for(what: str, condition: Callable[[], Value]) -> Value:
         time.sleep(min(max(2 * (time.monotonic() - started), PAUSE_MIN_SECONDS), PAUSE_MAX_SECONDS))
 
 
+def free_port() -> int:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        return int(server.getsockname()[1])
+
+
 def code_blocks(page: str, language: str) -> list[str]:
     """The fenced blocks of one language on a page of the manual, such as "docs/integrate/agent.md"."""
     return re.findall(rf"^```{language}\n(.*?)^```", (ROOT / page).read_text(), re.DOTALL | re.MULTILINE)
 
 
-class Cluster:
+class BaseCluster:
+    """The files that `tally dev init` creates, and the commands that use them. A subclass starts the nodes."""
+
+    def __init__(self, programs: Path, directory: Path, options: str = "") -> None:
+        self.programs = programs
+        self.directory = directory
+        self.profile = directory / "client/profile.toml"
+        self.bundle = directory / "policy.bundle"
+        self.environment = os.environ | {"TALLY_PROFILE": str(self.profile)}
+
+        directory.mkdir(parents=True, exist_ok=True)
+        self.tally(f"dev init --base-port 0 --dir . {options}")
+        self.configs = sorted(directory.glob("*/node.toml"))
+
+    def replace_first_bundle(self) -> None:
+        """Signs the policy folder as the first bundle, and pins that at every node. No node may have started yet."""
+        self.bundle.unlink()
+        digest = self.tally(f"policy sign policy {ADMIN_KEYS} --out policy.bundle")["bundle"]["digest"]
+        for config in self.configs:
+            config.write_text(re.sub(r'pinned = ".*"', f'pinned = "sha256:{digest}"', config.read_text()))
+
+    def attempt(self, arguments: str, stdin: str | None = None) -> subprocess.CompletedProcess[str]:
+        """Runs `tally` in the cluster's directory, and accepts any exit code."""
+        command = [str(self.programs / "tally"), *shlex.split(arguments)]
+        text = stdin or ""
+        return subprocess.run(
+            command, cwd=self.directory, env=self.environment, input=text, capture_output=True, text=True, check=False
+        )
+
+    def run(self, arguments: str, codes: Sequence[int] = (0,), stdin: str | None = None) -> str:
+        """Runs `tally`, and returns its standard output. The exit code must be one of `codes`."""
+        done = self.attempt(arguments, stdin)
+        assert done.returncode in codes, f"tally {arguments}: {done.returncode}\n{done.stdout}{done.stderr}"
+        return done.stdout
+
+    def tally(self, arguments: str, codes: Sequence[int] = (0,), stdin: str | None = None) -> Any:
+        """Runs `tally --json`, and returns its result."""
+        return json.loads(self.run(f"--json {arguments}", codes, stdin))
+
+
+class Cluster(BaseCluster):
     """Three nodes with the development policy, followed by `rules` and `limits`.
 
     `files` maps the names of other policy files, such as "assets.toml", to the text that is appended to them.
@@ -61,15 +109,13 @@ class Cluster:
     def __init__(
         self, programs: Path, folder: Path, rules: str = "", limits: str = "", files: Mapping[str, str] | None = None
     ) -> None:
-        self.programs, self.folder = Path(programs).resolve(), Path(folder).resolve()
-        self.directory = self.folder / "cluster"
-        self.profile, self.bundle = self.directory / "client/profile.toml", self.directory / "policy.bundle"
-        self.environment = os.environ | {"TALLY_PROFILE": str(self.profile), "TALLY_TEST_TIMINGS": "1"}
+        self.folder = Path(folder).resolve()
+        super().__init__(Path(programs).resolve(), self.folder / "cluster", "--witnesses 0")
+        self.environment["TALLY_TEST_TIMINGS"] = "1"
         self._stack = ExitStack()
         self._restarted: dict[str, subprocess.Popen[bytes]] = {}
         self._events: dict[tuple[str, str], list[Any]] = {}
-        self.directory.mkdir(parents=True)
-        self.tally("dev init --base-port 0 --witnesses 0 --dir .")
+
         self.processor = self._stack.enter_context(Processor(self.directory))
         self._append("policy/policy.cedar", rules)
         self._append("policy/limits.toml", limits)
@@ -79,12 +125,11 @@ class Cluster:
         limits_file = self.directory / "policy/limits.toml"
         limits_file.write_text(limits_file.read_text().replace('"5_000"', '"500_000"', 1))
         self.edit_policy(self.directory / "policy")
-        self.bundle.unlink()
-        digest = self.tally(f"policy sign policy {ADMIN_KEYS} --out policy.bundle")["bundle"]["digest"]
-        for config in self.directory.glob("node-*/node.toml"):
-            text = re.sub(r"sha256:\w+", f"sha256:{digest}", config.read_text())
+        self.replace_first_bundle()
+
+        for config in self.configs:
             # SoftHSM takes a random time to find RSA primes, and answers no other call meanwhile.
-            text = text.replace("[hsm]\n", '[hsm]\ntimeout = "60s"\n')
+            text = config.read_text().replace("[hsm]\n", '[hsm]\ntimeout = "60s"\n')
             config.write_text(text + "[signing]\npresignatures = 0\n")
 
     def edit_policy(self, folder: Path) -> None:
@@ -92,7 +137,7 @@ class Cluster:
 
     def __enter__(self) -> Self:
         with self._stack as stack:
-            command = [self.programs / "tally", "dev", "up", "--dir", self.directory]
+            command = (self.programs / "tally", "dev", "up", "--dir", self.directory)
             nodes = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, env=self.environment))
             stack.callback(nodes.terminate)
             # `dev up` prints its first line when all nodes are ready.
@@ -126,7 +171,7 @@ class Cluster:
         """Starts a node that is not running, with further environment variables. See also `wait_until_ready`."""
         # The test may have replaced the node's log.
         self._events.clear()
-        command = [self.programs / "tallyd", "--config", self.directory / node / "node.toml"]
+        command = (self.programs / "tallyd", "--config", self.directory / node / "node.toml")
         with (self.directory / node / "tallyd.log").open("a") as log:
             process = subprocess.Popen(command, stdout=log, stderr=log, env=self.environment | variables)
         self._stack.enter_context(process)
@@ -153,19 +198,6 @@ class Cluster:
     def _append(self, name: str, text: str) -> None:
         with (self.directory / name).open("a") as file:
             file.write(f"\n{text}\n")
-
-    def run(self, arguments: str, codes: Sequence[int] = (0,), stdin: str | None = None) -> str:
-        """Runs `tally` in the cluster's directory, and returns its standard output."""
-        command = [str(self.programs / "tally"), *shlex.split(arguments)]
-        done = subprocess.run(
-            command, cwd=self.directory, env=self.environment, input=stdin, capture_output=True, text=True, check=False
-        )
-        assert done.returncode in codes, f"tally {arguments}: {done.returncode}\n{done.stdout}{done.stderr}"
-        return done.stdout
-
-    def tally(self, arguments: str, codes: Sequence[int] = (0,), stdin: str | None = None) -> Any:
-        """Runs `tally --json`, and returns its result."""
-        return json.loads(self.run(f"--json {arguments}", codes, stdin))
 
     def approve(self, request_id: str) -> None:
         """Gives the two approvals that `@approvals("2 of treasury")` asks for."""

@@ -47,7 +47,7 @@ class Geth(settlement.EvmNode):
     def __init__(self, *options: str, **forks: int) -> None:
         super().__init__()
         self._options, self._forks = options, forks
-        self._folder, self._port = settlement.new_folder(), settlement.free_port()
+        self._folder, self._port = settlement.new_folder(), cluster.free_port()
         self.url = f"http://127.0.0.1:{self._port}"
         self._log = self._folder / "geth.log"
         # This scheme keeps the state of block 0, so no result depends on how many blocks a test takes.

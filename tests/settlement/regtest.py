@@ -46,7 +46,7 @@ class Bitcoind:
 
     def __init__(self, copy_of: "Bitcoind | None" = None) -> None:
         self._source, self._faucet = copy_of, f"wpkh({FAUCET})"
-        self.folder, self._port = settlement.new_folder(), settlement.free_port()
+        self.folder, self._port = settlement.new_folder(), cluster.free_port()
         self.url, self._cookie = f"http://127.0.0.1:{self._port}", self.folder / "regtest/.cookie"
 
     def __enter__(self) -> Self:

@@ -198,7 +198,7 @@ class RiskProvider(AskingTest):
 
     def serve(self) -> Program:
         """Starts the provider. The sender appends each verdict to a file."""
-        listen, config = f"127.0.0.1:{settlement.free_port()}", self.files / f"{self.key.name}.toml"
+        listen, config = f"127.0.0.1:{cluster.free_port()}", self.files / f"{self.key.name}.toml"
         settings: dict[str, Any] = {"name": "behaviour", "key": "provider.key", "settings": "settings.toml"}
         settings |= {"state": f"{self.key.name}.db", "listen": listen}
         settings |= {"bundle": "../policy.bundle", "auditor": "../reconciler/profile.toml"}

@@ -70,11 +70,6 @@ def new_folder() -> Path:
     return folder
 
 
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        return int(free.getsockname()[1])
-
-
 def call_data(signature: str, *arguments: Any) -> str:
     """The data for a function without tuples, such as "transfer(address,uint256)"."""
     types = signature[:-1].partition("(")[2].split(",")
@@ -140,7 +135,7 @@ class Anvil(EvmNode):
         self._options = options
 
     def __enter__(self) -> Self:
-        port = free_port()
+        port = cluster.free_port()
         self.url = f"http://127.0.0.1:{port}"
         command = [os.environ["ANVIL"], "--chain-id", "1", "--slots-in-an-epoch", "1", "--port", str(port), "--silent"]
         self.process = subprocess.Popen([*command, *self._options])

@@ -11,6 +11,9 @@ const SETTINGS: &str = "clients/python/pyproject.toml";
 /// The reference implementation of the ECDSA engine counts as source, and has its own settings.
 const REFERENCE: &str = "mpc/tests/reference";
 
+/// The benchmarks import these files of the tests, so they are type-checked too.
+const SHARED_WITH_BENCHMARKS: [&str; 2] = ["clients/test/cluster.py", "clients/test/processor.py"];
+
 fn files() -> Vec<PathBuf> {
     let is_python = |file: &PathBuf| match file.extension() {
         Some(extension) => extension == "py" || extension == "pyi",
@@ -49,7 +52,7 @@ fn sources_pass_the_type_checker() {
         command.args(["--follow-untyped-imports", "--allow-untyped-calls"]).env("PYTHONPATH", libraries(&python));
         run_ok(command.args(take(&mut sources, &format!("clients/examples/{example}"))));
     }
-    run_ok(mypy("others", SETTINGS).args(sources));
+    run_ok(mypy("others", SETTINGS).args(sources).args(SHARED_WITH_BENCHMARKS));
 }
 
 /// The folder with the libraries of a Python environment.

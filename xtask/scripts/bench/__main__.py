@@ -8,6 +8,9 @@ import sys
 from contextlib import ExitStack
 from pathlib import Path
 
+# The benchmarks share cluster.py with the tests. Its folder comes last, because it also has a keys.py and a transit.py.
+sys.path.append(str(Path(__file__).resolve().parents[3] / "clients/test"))
+
 import archive
 import compare
 import count

@@ -9,7 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 
-from cluster import Cluster, cpu_ms, free_port, running, wait_for
+from cluster import free_port, wait_for
+from measure import MeasuredCluster, cpu_ms, running
 from table import RUNS, header, medians, row
 
 # Small segments, so that every run archives and drops several. They cost more for each entry than the default size.
@@ -26,20 +27,10 @@ def enable_archive(config: Path, settings: str) -> None:
     append(config, f'[archive]\ndir = "archive"\nrecipients = ["{recipient}"]\n{settings}')
 
 
-def remove_limits(cluster: Cluster) -> None:
+def remove_limits(cluster: MeasuredCluster) -> None:
     """Signs the first bundle again without its daily limits, because nodes drop nothing within a limit's window."""
-    (cluster.folder / "policy/limits.toml").unlink()
-    sign_first_bundle(cluster)
-
-
-def sign_first_bundle(cluster: Cluster) -> None:
-    """Signs the policy folder as the first bundle, and pins that at every node."""
-    (cluster.folder / "policy.bundle").unlink()
-    for admin in ("alice", "bob"):
-        signed = cluster.tally(f"policy sign policy --key client/admins/{admin}.key --out policy.bundle")
-    digest = signed["bundle"]["digest"].removeprefix("sha256:")
-    for config in cluster.configs:
-        config.write_text(re.sub(r'pinned = ".*"', f'pinned = "sha256:{digest}"', config.read_text()))
+    (cluster.directory / "policy/limits.toml").unlink()
+    cluster.replace_first_bundle()
 
 
 class LogWitness:
@@ -65,7 +56,7 @@ class LogWitness:
     def run(self, *command: str) -> str:
         return subprocess.run(command, cwd=self.folder, capture_output=True, text=True, check=True).stdout
 
-    def watch(self, cluster: Cluster) -> None:
+    def watch(self, cluster: MeasuredCluster) -> None:
         for log in cluster.tally("audit origin")["logs"]:
             self.run("./witnessctl", "add-log", "-origin", log["origin"])
             self.run("./witnessctl", "add-key", "-origin", log["origin"], "-key", log["verifier_key"])
@@ -74,15 +65,15 @@ class LogWitness:
             append(config, f'{sink}verifier_key = "{self.key}"\n')
             os.kill(pid, signal.SIGHUP)
 
-    def audit(self, cluster: Cluster) -> None:
+    def audit(self, cluster: MeasuredCluster) -> None:
         """Fails unless this log witness has cosigned every log, so that a broken sink cannot look cheap."""
         logs = "".join(f"log {log['verifier_key']}\n" for log in cluster.tally("audit origin")["logs"])
-        (cluster.folder / "witnesses").write_text(f"{logs}witness only {self.key}\nquorum only\n")
+        (cluster.directory / "witnesses").write_text(f"{logs}witness only {self.key}\nquorum only\n")
         cluster.tally("audit export --out logs")
         cluster.tally("audit verify logs --bundle policy.bundle --witness-policy witnesses")
 
 
-def cpu_per_signature(cluster: Cluster) -> float:
+def cpu_per_signature(cluster: MeasuredCluster) -> float:
     """The milliseconds that all nodes and their HSM processes spend on one signature."""
     lists = [file for pid in cluster.pids for file in Path(f"/proc/{pid}").glob("task/*/children")]
     processes = [Path(f"/proc/{pid}") for pid in [*cluster.pids, *" ".join(map(Path.read_text, lists)).split()]]
@@ -93,7 +84,7 @@ def cpu_per_signature(cluster: Cluster) -> float:
 
 def run(stack: ExitStack, programs: Path) -> None:
     variants = {"neither": "", "archive and log witness": SEGMENTS, "also a retention": f'{SEGMENTS}retention = "1s"\n'}
-    witness, clusters = LogWitness(stack), [Cluster(stack, programs) for _ in variants]
+    witness, clusters = LogWitness(stack), [MeasuredCluster(stack, programs) for _ in variants]
     for cluster, settings in zip(clusters, variants.values(), strict=True):
         remove_limits(cluster)
         for config in cluster.configs if settings else []:

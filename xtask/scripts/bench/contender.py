@@ -11,9 +11,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from archive import append, sign_first_bundle
-from cluster import Cluster, Measurement, free_port, measurement, process_cpu_ms, running, wait_for
+from archive import append
+from cluster import free_port, wait_for
 from delay import DelayProxy
+from measure import MeasuredCluster, Measurement, measurement, process_cpu_ms, running
 
 # The Ed25519 key is `fast`, and the ECDSA key is `hot`. These are alike, but have a limit that is never reached.
 LIMITED_KEYS = ("fast-limited", "hot-limited")
@@ -61,7 +62,7 @@ def total(metrics: str, series: str) -> float:
     return sum(map(float, re.findall(rf"^{series} (\S+)$", metrics, re.MULTILINE)))
 
 
-class Contender(Cluster):
+class Contender(MeasuredCluster):
     """A default development cluster with metrics. If it is `distant`, its nodes reach each other through a proxy."""
 
     def __init__(self, stack: ExitStack, programs: Path, generator: Path, distant: bool) -> None:
@@ -69,11 +70,11 @@ class Contender(Cluster):
         self.generator, self.metrics_ports = generator, [free_port() for _ in self.configs]
         for config, port in zip(self.configs, self.metrics_ports, strict=True):
             append(config, f'[metrics]\nlisten = "127.0.0.1:{port}"\n')
-        append(self.folder / "policy/policy.cedar", RULE)
-        append(self.folder / "policy/limits.toml", "".join(LIMIT.format(key=key) for key in LIMITED_KEYS))
+        append(self.directory / "policy/policy.cedar", RULE)
+        append(self.directory / "policy/limits.toml", "".join(LIMIT.format(key=key) for key in LIMITED_KEYS))
         self.bench_profile = self.profile
         self.proxy = self.add_proxy() if distant else None
-        sign_first_bundle(self)
+        self.replace_first_bundle()
         self.nodes = stack.enter_context(ExitStack())
         self.keys: set[str] = set()
         self.restart()
@@ -90,7 +91,7 @@ class Contender(Cluster):
 
     def add_proxy(self) -> DelayProxy:
         """Nodes take their peers' addresses from the roster. The client stands next to node-1, and calls only that."""
-        roster, address = self.folder / "policy/roster.toml", re.compile(r'(?<=address = "127\.0\.0\.1:)\d+')
+        roster, address = self.directory / "policy/roster.toml", re.compile(r'(?<=address = "127\.0\.0\.1:)\d+')
         proxy = DelayProxy(self.stack, [int(port) for port in address.findall(roster.read_text())])
         roster.write_text(address.sub(lambda port: str(proxy.proxy_ports[int(port[0])]), roster.read_text()))
         self.bench_profile = self.profile.with_name("near.toml")

@@ -50,7 +50,7 @@ def observe(cluster: Contender, name: str, seconds: int, perf_arguments: list[st
 
 def measure(cluster: Contender, name: str, arguments: argparse.Namespace) -> Figures:
     run_with = partial(observe, cluster, name, arguments.seconds)
-    file = cluster.folder / "counts.csv"
+    file = cluster.directory / "counts.csv"
     stat = ["stat", "-x,", f"--output={file}", "--event"]
     window = run_with([*stat, ",".join(EVENTS)])
     figures = {EVENTS[event]: count / window["calls"] for event, count in perf.counts(file).items() if event in EVENTS}

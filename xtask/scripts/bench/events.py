@@ -13,7 +13,8 @@ from contextlib import ExitStack, suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
-from cluster import Cluster, cpu_ms, free_port, running, wait_for
+from cluster import free_port, wait_for
+from measure import MeasuredCluster, cpu_ms, running
 from table import RUNS, header, medians, row
 
 # The backlog for a sink to catch up on. Each denied request gives two events.
@@ -48,7 +49,7 @@ def make_stream(port: int) -> None:
 class Sinks:
     """Switches the sinks of a running cluster."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: MeasuredCluster) -> None:
         self.cluster, self.metrics_port = cluster, free_port()
         self.without_sink = {file: file.read_text() for file in cluster.configs}
         self.without_sink[cluster.configs[0]] += f'[metrics]\nlisten = "127.0.0.1:{self.metrics_port}"\n'
@@ -99,16 +100,16 @@ def run(stack: ExitStack, programs: Path) -> None:
         "nats": f'kind = "nats"\nurl = "nats://127.0.0.1:{nats}"',
     }
     multiprocessing.Process(target=serve_webhooks, args=(http,), daemon=True).start()
-    cluster = Cluster(stack, programs)
-    stack.enter_context(running("nats-server", "-a", "127.0.0.1", "-p", str(nats), "-js", "-sd", cluster.folder))
+    cluster = MeasuredCluster(stack, programs)
+    stack.enter_context(running("nats-server", "-a", "127.0.0.1", "-p", str(nats), "-js", "-sd", cluster.directory))
     sinks = Sinks(cluster)
     cluster.start()
     make_stream(nats)
     percents = medians([sinks.cpu_percent(*kind) for kind in kinds.items()] for _ in range(RUNS))
     sinks.use("none", "", "")
-    denied = json.dumps(json.loads((cluster.folder / "examples/usdc-5000.json").read_text())) + "\n"
+    denied = json.dumps(json.loads((cluster.directory / "examples/usdc-5000.json").read_text())) + "\n"
     for _ in range(BATCHES):
-        cluster.run("batch hot -", denied * DENIED_PER_BATCH)
+        cluster.attempt("--json batch hot -", denied * DENIED_PER_BATCH)
     header("Events", "sink", "share of the nodes' CPU time, %", "events in the backlog", "events per second")
     for (name, settings), percent in zip(kinds.items(), percents, strict=True):
         row(name, percent, *sinks.catch_up(f"{name}-backlog", settings))

@@ -6,8 +6,8 @@ import subprocess
 from contextlib import ExitStack
 from pathlib import Path
 
-from archive import append, sign_first_bundle
-from cluster import Cluster
+from archive import append
+from measure import MeasuredCluster
 from table import header, medians, row
 
 TEMPLATE = """{"amount": "{{amount}}", "currency": "{{currency}}", "number": "{{card.number}}",
@@ -30,8 +30,8 @@ per = "24h"
 """
 
 
-def add_routes(cluster: Cluster, port: int, ca: str) -> None:
-    policy = cluster.folder / "policy"
+def add_routes(cluster: MeasuredCluster, port: int, ca: str) -> None:
+    policy = cluster.directory / "policy"
     (policy / "routes").mkdir()
     (policy / "routes/pay.json").write_text(TEMPLATE)
     (policy / "routes.toml").write_text(
@@ -43,7 +43,7 @@ def add_routes(cluster: Cluster, port: int, ca: str) -> None:
     )
     append(policy / "policy.cedar", RULE)
     append(policy / "limits.toml", LIMIT)
-    sign_first_bundle(cluster)
+    cluster.replace_first_bundle()
     home = cluster.configs[0]
     home.with_name("bench-ca.pem").write_text(ca)
     secret = home.with_name("bench.secret")
@@ -57,7 +57,7 @@ def add_routes(cluster: Cluster, port: int, ca: str) -> None:
 
 
 def run(stack: ExitStack, programs: Path) -> None:
-    cluster = Cluster(stack, programs)
+    cluster = MeasuredCluster(stack, programs)
     command = [str(programs / "tally"), "--json", "bench", "forward"]
     env = {**os.environ, "TALLY_PROFILE": str(cluster.profile)}
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=env, text=True) as bench:

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 
-from cluster import Cluster, process_cpu_ms, running
+from measure import MeasuredCluster, process_cpu_ms, running
 from table import header, row
 
 # Enough to keep two cores busy. An HSM creates one object at a time, so more would only time out.
@@ -28,7 +28,7 @@ def seconds(action: Callable[[], object]) -> float:
     return time.monotonic() - start
 
 
-class GrowingCluster(Cluster):
+class GrowingCluster(MeasuredCluster):
     """A default development cluster, in which every signer holds a share of every key."""
 
     def __init__(self, stack: ExitStack, programs: Path) -> None:

@@ -1,36 +1,20 @@
-"""A development cluster to measure, and the processes around it."""
+"""Measures a development cluster and the processes around it."""
 
 import ctypes
-import json
 import os
-import socket
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-# The longest wait for a start or for background work. A run that needs more has hung.
-WAIT_MAX_SECONDS = 600
+from cluster import BaseCluster, wait_for
 
 # Without presignatures, all the work for a signature falls into the run that requests it.
 NO_PRESIGNATURES = "[signing]\npresignatures = 0\n"
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        return int(server.getsockname()[1])
-
-
-def wait_for(description: str, condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + WAIT_MAX_SECONDS
-    while not condition():
-        if time.monotonic() > deadline:
-            raise SystemExit(f"timed out while waiting for {description}")
-        time.sleep(0.1)
 
 
 @contextmanager
@@ -80,16 +64,13 @@ def measurement(arguments: str, output: dict[str, Any]) -> Measurement:
     return Measurement(calls["done"], calls["rate"], calls["p50_ms"], calls["p99_ms"], output["floor"]["p50_ms"])
 
 
-class Cluster:
+class MeasuredCluster(BaseCluster):
     """Three signers and two witnesses. They run from `start` until the stack closes."""
 
     def __init__(self, stack: ExitStack, programs: Path, settings: str = NO_PRESIGNATURES) -> None:
-        self.stack, self.programs = stack, programs
-        self.folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        self.profile = self.folder / "client/profile.toml"
+        super().__init__(programs, Path(stack.enter_context(tempfile.TemporaryDirectory())))
+        self.stack = stack
         self.pids: list[int] = []
-        self.tally("dev init --base-port 0 --dir .")
-        self.configs = sorted(self.folder.glob("*/node.toml"))
         for file in self.configs:
             file.write_text(file.read_text() + settings)
 
@@ -105,21 +86,7 @@ class Cluster:
         return self.stack.enter_context(running(self.programs / "tallyd", "--config", config))
 
     def wait_until_healthy(self) -> None:
-        wait_for("a healthy cluster", lambda: self.run("node status").returncode == 0)
-
-    def run(self, arguments: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
-        command = [str(self.programs / "tally"), "--json", *arguments.split()]
-        env = {**os.environ, "TALLY_PROFILE": str(self.profile)}
-        return subprocess.run(
-            command, input=stdin, env=env, cwd=self.folder, capture_output=True, text=True, check=False
-        )
-
-    def tally(self, arguments: str) -> dict[str, Any]:
-        result = self.run(arguments)
-        if result.returncode != 0:
-            raise SystemExit(f"`tally {arguments}` failed: {result.stdout}{result.stderr}")
-        output: dict[str, Any] = json.loads(result.stdout)
-        return output
+        wait_for("a healthy cluster", lambda: self.attempt("--json node status").returncode == 0)
 
     def bench(self, arguments: str) -> Measurement:
         """Measures a workload. With `--purpose`, the result is that of revealing cards."""

@@ -7,7 +7,8 @@ import tempfile
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
-from cluster import Cluster, cpu_ms, free_port, running, wait_for
+from cluster import free_port, wait_for
+from measure import MeasuredCluster, cpu_ms, running
 from table import RUNS, header, medians, row
 
 # PostgreSQL refuses to run as root.
@@ -32,7 +33,7 @@ def postgres(stack: ExitStack, databases: int) -> int:
     return port
 
 
-def move_to_postgres(cluster: Cluster, port: int) -> None:
+def move_to_postgres(cluster: MeasuredCluster, port: int) -> None:
     for number, file in enumerate(cluster.configs, 1):
         file.with_name("url").touch(0o600)
         file.with_name("url").write_text(f"postgresql://tally@127.0.0.1:{port}/node{number}")
@@ -44,9 +45,9 @@ def move_to_postgres(cluster: Cluster, port: int) -> None:
         subprocess.run([tallyd, "--config", file, "--store-to", "postgres"], check=True, capture_output=True)
 
 
-def add_follower(cluster: Cluster) -> Path:
+def add_follower(cluster: MeasuredCluster) -> Path:
     """Starts a follower of node-1. Returns a profile that has only the follower's direct address."""
-    config, direct = cluster.folder / "node-1/follower.toml", f"127.0.0.1:{free_port()}"
+    config, direct = cluster.directory / "node-1/follower.toml", f"127.0.0.1:{free_port()}"
     text = config.with_name("node.toml").read_text().replace('"data"', '"follower"')
     for address in set(re.findall(r'"127\.0\.0\.1:\d+"', text)):
         text = text.replace(address, f'"127.0.0.1:{free_port()}"')
@@ -56,11 +57,12 @@ def add_follower(cluster: Cluster) -> Path:
         re.sub(r"endpoints = \[[^]]*\]", f'endpoints = ["https://{direct}"]', cluster.profile.read_text())
     )
     cluster.start_node(config)
-    wait_for("the follower", lambda: cluster.run(f"--profile {profile} bench wrap vault --seconds 1").returncode == 0)
+    probe = f"--profile {profile} bench wrap vault --seconds 1"
+    wait_for("the follower", lambda: cluster.attempt(probe).returncode == 0)
     return profile
 
 
-def owner_cpu_ms(cluster: Cluster) -> float:
+def owner_cpu_ms(cluster: MeasuredCluster) -> float:
     """The CPU time of node-1 and its HSM process."""
     total = 0.0
     for process in Path("/proc").glob("[0-9]*"):
@@ -70,14 +72,14 @@ def owner_cpu_ms(cluster: Cluster) -> float:
     return total
 
 
-def owner_cpu_ms_per_call(cluster: Cluster, arguments: str, profile: Path) -> float:
+def owner_cpu_ms_per_call(cluster: MeasuredCluster, arguments: str, profile: Path) -> float:
     before = owner_cpu_ms(cluster)
     calls = cluster.bench(f"{arguments} --concurrency 16 --seconds 2 --profile {profile}").count
     return (owner_cpu_ms(cluster) - before) / calls
 
 
 def run(stack: ExitStack, programs: Path) -> None:
-    sqlite, journaled = Cluster(stack, programs), Cluster(stack, programs)
+    sqlite, journaled = MeasuredCluster(stack, programs), MeasuredCluster(stack, programs)
     move_to_postgres(journaled, postgres(stack, len(journaled.configs)))
     both = (sqlite, journaled)
     for cluster in both:

@@ -11,9 +11,9 @@ from enum import Enum
 from pathlib import Path
 
 from archive import append
-from cluster import Cluster, measurement, running
 from delay import DelayProxy
 from forward import add_routes
+from measure import MeasuredCluster, measurement, running
 from replicas import move_to_postgres, postgres
 
 RULE = """
@@ -50,14 +50,14 @@ class Slow(Enum):
     POSTGRES = "postgres"
 
 
-class SlowCluster(Cluster):
+class SlowCluster(MeasuredCluster):
     """A default development cluster of `programs`. The `tally` in the folder `tools` generates the load."""
 
     def __init__(self, stack: ExitStack, programs: Path, tools: Path, slow: Slow, settings: str = "") -> None:
         super().__init__(stack, programs, settings)
         self.tools, self.slow = tools, slow
-        self.delay_file = self.folder / "delay"
-        self.environment = dict(os.environ)
+        self.delay_file = self.directory / "delay"
+        self.node_environment = dict(os.environ)
 
         self.add_policy()
         match slow:
@@ -76,9 +76,9 @@ class SlowCluster(Cluster):
                 self.tally(command.format(name=name + suffix))
 
     def add_policy(self) -> None:
-        append(self.folder / "policy/policy.cedar", RULE)
+        append(self.directory / "policy/policy.cedar", RULE)
         key_limits = "".join(KEY_LIMIT.format(key=f"{name}-limited") for name in KEYS)
-        append(self.folder / "policy/limits.toml", LIMITS + key_limits)
+        append(self.directory / "policy/limits.toml", LIMITS + key_limits)
 
         # The command serves as the processor for as long as its input is open.
         command = [str(self.tools / "tally"), "--json", "--profile", str(self.profile), "bench", "forward"]
@@ -89,18 +89,18 @@ class SlowCluster(Cluster):
         add_routes(self, processor["port"], processor["ca"])
 
     def preload_slow_sync(self) -> None:
-        library = self.folder / "slow_sync.so"
+        library = self.directory / "slow_sync.so"
         subprocess.run(["cc", "-shared", "-fPIC", "-o", library, Path(__file__).with_name("slow_sync.c")], check=True)
         self.delay_file.write_bytes(bytes(4))
-        self.environment |= {"LD_PRELOAD": str(library), "SLOW_SYNC_FILE": str(self.delay_file)}
+        self.node_environment |= {"LD_PRELOAD": str(library), "SLOW_SYNC_FILE": str(self.delay_file)}
 
     def wrap_hsm_module(self) -> None:
         self.delay_file.touch()
-        self.environment["P11FAULT_FILE"] = str(self.delay_file)
+        self.node_environment["P11FAULT_FILE"] = str(self.delay_file)
         for config in self.configs:
             text = config.read_text()
             (module,) = re.findall(r'^module = "(.*)"', text, re.MULTILINE)
-            self.environment["P11FAULT_MODULE"] = module
+            self.node_environment["P11FAULT_MODULE"] = module
             text = text.replace(module, f"{self.tools}/libp11fault.so")
             config.write_text(re.sub(r"workers = \d+", f"workers = {HSM_WORKERS}", text))
 
@@ -111,7 +111,7 @@ class SlowCluster(Cluster):
 
     def start_node(self, config: Path) -> int:
         command = (self.programs / "tallyd", "--config", config)
-        return self.stack.enter_context(running(*command, environment=self.environment))
+        return self.stack.enter_context(running(*command, environment=self.node_environment))
 
     def set_delay(self, ms: int) -> None:
         match self.slow:

@@ -10,7 +10,7 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 
 from archive import enable_archive, remove_limits
-from cluster import Cluster
+from measure import MeasuredCluster
 from table import RUNS, header, medians, row
 from workloads import add_limit
 
@@ -29,7 +29,7 @@ def store_bytes(config: Path) -> int:
 
 
 def sizes(stack: ExitStack, programs: Path) -> None:
-    cluster = Cluster(stack, programs)
+    cluster = MeasuredCluster(stack, programs)
     cluster.start()
     # The first node leads every request, so it takes part in every signature.
     first_only = cluster.profile.with_name("first.toml")
@@ -37,7 +37,7 @@ def sizes(stack: ExitStack, programs: Path) -> None:
 
     def used() -> tuple[int, int]:
         cluster.tally("audit export --out logs")
-        return (cluster.folder / "logs/node-1/entries.bin").stat().st_size, store_bytes(cluster.configs[0])
+        return (cluster.directory / "logs/node-1/entries.bin").stat().st_size, store_bytes(cluster.configs[0])
 
     def measure(name: str, arguments: str) -> None:
         before = used()
@@ -53,16 +53,17 @@ def sizes(stack: ExitStack, programs: Path) -> None:
     measure("card, with `BatchTokenize`", "token cards --batch --seconds 3")
 
 
-def verify(cluster: Cluster, signatures: int) -> tuple[float, float, float, float]:
+def verify(cluster: MeasuredCluster, signatures: int) -> tuple[float, float, float, float]:
     """Returns an audit's signatures per second, peak MiB and seconds, and the seconds for only hashing its input."""
     command = [str(cluster.programs / "tally"), "audit", "verify", "logs", "--bundle", "policy.bundle"]
+    quiet = subprocess.DEVNULL
     started = time.monotonic()
-    with subprocess.Popen(command, cwd=cluster.folder, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
+    with subprocess.Popen(command, cwd=cluster.directory, stdout=quiet, stderr=quiet) as process:
         _, status, usage = os.wait4(process.pid, 0)
     if status != 0:
         raise SystemExit("the audit failed")
     seconds = time.monotonic() - started
-    for path in cluster.folder.glob("logs/*/entries.bin"):
+    for path in cluster.directory.glob("logs/*/entries.bin"):
         with path.open("rb") as file:
             hashlib.file_digest(file, "sha256")
     return (signatures / seconds, usage.ru_maxrss / 1024, seconds, time.monotonic() - started - seconds)
@@ -76,7 +77,7 @@ def audit(_: ExitStack, programs: Path) -> None:
         ("ECDSA", "hot --evm", [SIGNATURES]),
     ]:
         with ExitStack() as stack:
-            cluster, signed = Cluster(stack, programs), 0
+            cluster, signed = MeasuredCluster(stack, programs), 0
             remove_limits(cluster)
             enable_archive(cluster.configs[1], 'retention = "1s"\n')
             cluster.start()

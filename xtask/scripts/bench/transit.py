@@ -9,7 +9,8 @@ import tempfile
 from contextlib import ExitStack
 from pathlib import Path
 
-from cluster import free_port, process_cpu_ms, wait_for
+from cluster import free_port, wait_for
+from measure import process_cpu_ms
 
 POLICY = 'path "transit/sign/bench" { capabilities = ["update"] }'
 

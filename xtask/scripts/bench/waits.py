@@ -13,8 +13,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from archive import append
-from cluster import Cluster, free_port, running, wait_for
+from cluster import free_port, wait_for
 from contender import Contender
+from measure import MeasuredCluster, running
 from slow_cluster import Slow, SlowCluster
 from table import RUNS, header, medians, row
 
@@ -101,9 +102,9 @@ def known_cards(stack: ExitStack, run: Run) -> None:
 class Agent:
     """The agent of a cluster's version, which serves the KEK `vault` over the transit API."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: MeasuredCluster) -> None:
         self.port, self.token = free_port(), secrets.token_hex(32)
-        config, token_file = cluster.folder / "agent.toml", cluster.folder / "agent.token"
+        config, token_file = cluster.directory / "agent.toml", cluster.directory / "agent.token"
         token_file.touch(0o600)
         token_file.write_text(self.token)
         config.write_text(

@@ -6,7 +6,8 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
-from cluster import Cluster, Measurement, wait_for
+from cluster import wait_for
+from measure import MeasuredCluster, Measurement
 from table import RUNS, header, medians, number, row
 
 ONE, MANY = "--concurrency 1 --seconds 2", "--concurrency 16 --seconds 3"
@@ -55,7 +56,7 @@ def report(name: str, runs: list[Measurement]) -> None:
     row(name, rate, f"{number(rates[0])} to {number(rates[-1])}", *latencies)
 
 
-def measure(cluster: Cluster, title: str, workloads: dict[str, str]) -> None:
+def measure(cluster: MeasuredCluster, title: str, workloads: dict[str, str]) -> None:
     header(title, *COLUMNS)
     rounds = [{name: cluster.bench(arguments) for name, arguments in workloads.items()} for _ in range(RUNS)]
     for name in workloads:
@@ -65,9 +66,9 @@ def measure(cluster: Cluster, title: str, workloads: dict[str, str]) -> None:
     print(f"\nPeak memory of the largest node so far: {peak_kib // 1024} MiB")
 
 
-def add_limit(cluster: Cluster) -> None:
+def add_limit(cluster: MeasuredCluster) -> None:
     """Adds a limit that is never reached. This is a restrictive change, so it takes effect immediately."""
-    limits, bundle = cluster.folder / "policy/limits.toml", cluster.folder / "policy/bundle.toml"
+    limits, bundle = cluster.directory / "policy/limits.toml", cluster.directory / "policy/bundle.toml"
     limits.write_text(limits.read_text() + '\n[[limit]]\nid = "bench"\nkey = "fast"\ncount = 50000\nper = "1h"\n')
     bundle.write_text(bundle.read_text().replace("version = 1", "version = 2"))
     for admin in ("alice", "bob"):
@@ -76,7 +77,7 @@ def add_limit(cluster: Cluster) -> None:
     cluster.wait_until_healthy()
 
 
-def key_management(cluster: Cluster) -> None:
+def key_management(cluster: MeasuredCluster) -> None:
     def seconds(arguments: str) -> float:
         start = time.monotonic()
         cluster.tally(arguments)
@@ -90,7 +91,7 @@ def key_management(cluster: Cluster) -> None:
 
 
 def run(stack: ExitStack, programs: Path) -> None:
-    cluster = Cluster(stack, programs)
+    cluster = MeasuredCluster(stack, programs)
     cluster.start()
     for key in KEYS:
         cluster.tally(f"key create {key}")
@@ -104,11 +105,12 @@ def run(stack: ExitStack, programs: Path) -> None:
 
 
 def presignatures(stack: ExitStack, programs: Path) -> None:
-    cluster = Cluster(stack, programs, settings="")
+    cluster = MeasuredCluster(stack, programs, settings="")
     cluster.start()
 
     def pools_are_full() -> bool:
-        keys = [key for node in json.loads(cluster.run("node status").stdout)["nodes"] for key in node["work"]["keys"]]
+        status = json.loads(cluster.attempt("--json node status").stdout)
+        keys = [key for node in status["nodes"] for key in node["work"]["keys"]]
         return all(key["presignatures"] >= key["presignatures_wanted"] for key in keys)
 
     def burst(arguments: str) -> Measurement:
