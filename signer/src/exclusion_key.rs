@@ -1,6 +1,7 @@
-//! An exclusion key identifies an effect that can happen only once, whichever request asks for it. There are two kinds:
-//! an EVM account's transaction with a given nonce, and an ERC-20 payment under an authorization with a given nonce. A
-//! stuck payment that is resent with a higher fee is therefore charged to velocity limits only once (docs/adr/0016).
+//! An exclusion key identifies an effect that can happen only once, whichever request asks for it. One kind is an EVM
+//! account's transaction with a given nonce. [`single_use_id`] knows the others: a token's authorization or permit with
+//! a given nonce, and the spending of a Bitcoin output. A stuck payment that is resent with a higher fee is therefore
+//! charged to velocity limits only once (docs/adr/0016).
 
 use tally_domain::facts::Facts;
 use tally_domain::reservation::account_nonce;

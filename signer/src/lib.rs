@@ -12,9 +12,27 @@
 //!
 //! Types enforce the order of signing steps: [`admit::VerifiedIntent`] -> [`admit::Permit`] ->
 //! [`reservations::ReservedPermit`] -> [`reservations::CertifiedVote`] -> [`release::UnreleasedPartial`] ->
-//! [`release::ReleasedPartial`]. Only the preceding step can create each type. Every other action, including signing in
-//! an HSM, follows [`admit::VerifiedIntent`] -> [`request::Permit`] -> [`request::ClearedPermit`]. It starts only with
-//! the [`reservations::Clearance`] of every limit that applies.
+//! [`release::ReleasedPartial`]. Only the step that makes its checks can create each type. The types do not show that
+//! a ballot, a permit and a presignature belong to one request, or that a write has happened. The two callers,
+//! [`sign_session`] and [`direct`], ensure that. Every other action, including signing in an HSM, follows
+//! [`admit::VerifiedIntent`] -> [`request::Permit`] -> [`request::ClearedPermit`]. It starts only with the
+//! [`reservations::Clearance`] of every limit that applies.
+//!
+//! # Where to start
+//!
+//! [`reservations::ballot`] says why a signature needs every member's vote, and [`reservations`] says why a velocity
+//! limit cannot be exceeded. Both use these terms:
+//!
+//! - n nodes hold shares of a key, and any t of them can sign. A *witness* is a node that votes but holds no shares.
+//! - An *attempt* is one numbered try to sign a request. Its *one-time material* is the presignatures that it uses.
+//! - A *quorum certificate* has the votes of all signers of an attempt. If a limit applies, it also has those of a
+//!   quorum of all nodes.
+//! - The *bundle* is the signed policy. Its *roster* lists the nodes and the clients.
+//! - A *restored* node runs on an older copy of its disk, and may have forgotten votes.
+//! - A *home node* is the one node whose HSM has a key that is not shared.
+//!
+//! Comments cite the numbered invariants of `ARCHITECTURE.md`, and the sections of
+//! `docs/internals/protocol-specification.md`. IDs such as S-3.11 and G3 are in `docs/internals/requirements.md`.
 
 pub mod administration;
 pub mod admit;

@@ -1,4 +1,4 @@
-//! Recovery of a request that earlier attempts left unfinished. At most one signature is ever returned for it.
+//! Recovery of a request that earlier attempts left unfinished. Among honest nodes, it gets at most one signature.
 //!
 //! At each member, an attempt ends in one of two mutually exclusive ways. Either the member releases its partial, which
 //! is durable and can be resent byte for byte. Or it abandons the attempt with a durable, signed promise never to
@@ -141,6 +141,8 @@ pub fn next_action(reports: &[AttemptReport]) -> RecoveryAction {
     for report in reports {
         attempts.entry(report.vote.attempt).or_default().push(report);
     }
+
+    // A new attempt may start only if a promise has ended every earlier one (section 10.3 of the specification).
     let mut abandonments: Vec<SignedMessage> = Vec::new();
     let mut last = Attempt(0);
     for (attempt, reports) in attempts {
@@ -157,6 +159,7 @@ pub fn next_action(reports: &[AttemptReport]) -> RecoveryAction {
             }
         }
     }
+
     RecoveryAction::Start { attempt: Attempt(last.0.saturating_add(1)), abandonments }
 }
 
@@ -215,11 +218,13 @@ pub fn check_attempt(
     if !attempt.is_possible() || rows.iter().any(|r| r.attempt >= attempt) {
         return Err(Reason::InDoubt.into());
     }
+
     let mut voted_attempts = Vec::new();
     for row in rows.iter().filter(|r| !matches!(r.state, AttemptState::Abandoned(_))) {
         let body = row.vote_body.as_deref().ok_or(Reason::Tampered)?;
         voted_attempts.push((row.attempt, VoteBody::from_bytes(body).map_err(|_| Reason::Tampered)?.signers));
     }
+
     if proves_abandoned(&voted_attempts, attempt, sign_request, abandonments, roster) {
         Ok(())
     } else {

@@ -187,11 +187,15 @@ pub fn admit_sign(
     owned_key(verified.intent(), key)?;
     check_window_times(verified.intent(), bundle, now)?;
     check_bundle_version(verified.intent(), bundle)?;
+
     let sign_request = decode_sign_request(verified.with_bundle_edition(bundle), key)?;
     freezes.check(&sign_request.intent().key)?;
     ceremony::check_closed(sign_request.intent(), KeyView::Threshold(&sign_request.record), bundle)?;
+
     let PermittedBy { rule, approvals } =
         ApprovalQuery::new(&sign_request.verified, &sign_request.facts).decide(bundle, now)?;
+
+    // The charges do not depend on the rule, so no rule can exempt a request from a limit (invariant 20).
     let charges = charges(&sign_request)?;
     let exclusion_key = if charges.is_empty() { None } else { sign_request.derive_exclusion_key(bundle) };
     let sign_request = SignRequest { exclusion_key, ..sign_request };

@@ -112,7 +112,7 @@ pub async fn join<H: Host>(
         host.holds().leaders.note_other(intent, host.now());
     }
 
-    // A new attempt needs proof that the earlier ones in which this node voted can never complete. The request could
+    // A new attempt needs a member's promise for each earlier one in which this node voted. The request could
     // otherwise get two signatures (invariant 8, and section 10.3 of the specification).
     let permit = reserved.permit();
     let sign_request = permit.subject();

@@ -15,12 +15,13 @@
 //! - The vote names the digest, S and the one-time material. All honest members therefore use that material for the
 //!   same digest, and for no other (invariant 6).
 //! - A node votes once in an attempt, and its vote is on disk before it is sent ([`vote`]). Any two signer sets share a
-//!   node, because 2t > n. If that node is honest, two sets cannot both certify one attempt (invariant 7). That
-//!   node joins a later attempt only if the earlier one can never complete, so the request has at most one signature
-//!   (invariant 8).
+//!   node, because 2t > n. If that node is honest and has not lost its votes, two sets cannot both certify one attempt
+//!   (invariant 7). It joins a later attempt only if a member of the earlier one has promised never to release
+//!   ([`check_attempt`](crate::recovery::check_attempt)). Among honest nodes, a request therefore has at most one
+//!   signature (invariant 8).
 //!
-//! A malicious node in two signer sets can vote in both. One request ID can then get two signatures, but an honest
-//! member has permitted each of them.
+//! A malicious node can vote in two signer sets, or break its promise. One request ID can then get two signatures, but
+//! an honest member has permitted each of them.
 //!
 //! If a velocity limit applies, a quorum of all nodes must vote as well. [`reservations`](super) says why.
 
@@ -116,8 +117,10 @@ pub enum BadVote {
     #[error("the vote differs from this node's vote")]
     Differs {
         /// Whether the vote contradicts the sender's own earlier messages. Every member of the session has shown, in
-        /// its handshake and its echo, that it computes the same session ID. That ID covers everything except the
-        /// intent's envelope and the one-time material. A difference in those may have been caused by a third member.
+        /// its handshake and its echo, that it computes the same session ID. That ID does not cover the intent's
+        /// envelope and the one-time material, so a difference in those may have been caused by a third member. Nor
+        /// does it cover the approvals, which the leader supplies. A leader that supplies two sets can make honest
+        /// members name each other, which ends the attempt but bans nobody.
         self_contradictory: bool,
     },
 }

@@ -5,9 +5,9 @@
 //! [`HomeWork`] is the decision with its charges, which the home node and every voter compute independently.
 //! [`HomeReservation`] adds reservations for exactly these charges. [`Clearance`] is the permission to start.
 //!
-//! All work that a home node does for a client goes through [`decide_home`], and starts only with the resulting
-//! [`Clearance`] (invariant 4). The [argument for limits](super) therefore holds for an honest home node. The votes do
-//! not stop a home node's operator from using its HSM directly.
+//! All work that a home node does for a client goes through [`decide_home`] or `decide_home_with_approvals`, and
+//! starts only with the resulting [`Clearance`] (invariant 4). The [argument for limits](super) therefore holds for an
+//! honest home node. The votes do not stop a home node's operator from using its HSM directly.
 
 use crate::approval::{self, ApprovalQuery, PermittedBy};
 use crate::boot::BootIdentity;
@@ -26,7 +26,8 @@ use tally_domain::{Attempt, Charge, Digest, NodeName, Quorum, Reason, Refusal, R
 use tally_policy::{Bundle, DecisionRequest, PolicyAction, buckets, charges, decide};
 use tally_ports::store::{AttemptId, NamedBucket, Write, WriteBatch};
 
-/// Work that policy permits one node to do alone, with its charges on limits. Only [`decide_home`] creates it.
+/// Work that policy permits one node to do alone, with its charges on limits. Only [`decide_home`] and
+/// `decide_home_with_approvals` create it.
 #[derive(Debug)]
 #[must_use]
 pub struct HomeWork {
@@ -289,7 +290,8 @@ impl CertifiedHomeWork {
 }
 
 /// The permission to do exactly this work. Either the work has no charges, or a quorum has certified their
-/// reservations. Only [`HomeWork::uncharged`] and [`CertifiedHomeWork::into_clearance`] create it.
+/// reservations. Only [`HomeWork::uncharged`] and [`CertifiedHomeWork::into_clearance`] create it. Work that was
+/// charged before, and only shows its outcome again, has no charges.
 #[derive(Debug)]
 #[must_use]
 pub struct Clearance {

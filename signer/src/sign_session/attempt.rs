@@ -1,5 +1,5 @@
-//! An attempt's context, a member's vote in it, and the writes required when it fails. Sessions and the [signature in
-//! one call](crate::direct) share these.
+//! An attempt's context, a member's vote in it, and the writes required when it fails. Sessions and
+//! [direct signing](crate::direct) share these.
 
 use crate::boot::BootIdentity;
 use crate::freeze::unless_frozen;
