@@ -4,7 +4,7 @@ use crate::base::ids::PartyIndex;
 use std::collections::BTreeSet;
 
 /// A threshold t of n, with 2 <= t <= n <= 16 and 2t > n. The last condition ensures that any two signer sets share a
-/// node. One vote per node is therefore enough to make a request's attempts mutually exclusive.
+/// node. Among honest nodes, one vote per node is therefore enough to make a request's attempts mutually exclusive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Threshold {
     t: u8,

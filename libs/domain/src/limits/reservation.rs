@@ -21,8 +21,9 @@ use crate::base::time::{CLOCK_TOLERANCE_MS, UnixMillis};
 use crate::facts::BATCH_PAYMENTS_MAX;
 use crate::limits::limit::{BucketId, Charge};
 
-/// Lifetime of a quorum certificate (V). A signer sends no partial signature under an older certificate. It allows for
-/// three calls by the leader, and is short compared with the shortest window.
+/// Lifetime of a quorum certificate (V). A signer computes no partial signature under an older certificate, though it
+/// may send a stored one later. It allows for three calls by the leader, and is short compared with the shortest
+/// window.
 pub const CERTIFICATE_TTL_MS: u64 = 60_000;
 
 /// Maximum difference between `issued_at` and a voter's clock (D). It allows for two round trips, the offline rounds
@@ -53,9 +54,10 @@ pub const RESERVATIONS_MAX: usize = 3;
 /// Returns the horizon: the minimum time between two reservations of the same units. It is W + V + D + 2d, where W is
 /// the window and d is the clock tolerance. V is [`CERTIFICATE_TTL_MS`], and D is [`ISSUED_AT_TOLERANCE_MS`].
 ///
-/// A signature under a reservation is released within `[issued_at - D - d, issued_at + V + d]`. No honest voter votes
-/// earlier and no honest signer releases later, each checking its own clock. Reservations issued a horizon apart thus
-/// yield signatures at least W apart, so no window of length W contains both.
+/// A signature counts when an honest signer decides to release its partial signature. That happens within
+/// `[issued_at - D - d, issued_at + V + d]`. No honest voter votes earlier and no honest signer decides later, each
+/// checking its own clock. Reservations issued a horizon apart thus yield signatures at least W apart, so no window of
+/// length W contains both.
 pub const fn horizon_ms(window_ms: u64) -> u64 {
     window_ms.saturating_add(CERTIFICATE_TTL_MS + ISSUED_AT_TOLERANCE_MS + 2 * CLOCK_TOLERANCE_MS)
 }

@@ -11,7 +11,8 @@ use crate::base::ids::{RequestId, Tenant};
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Claimant {
     /// Identifies the one-time event that the reservation covers. This is either a request with its intent, or an
-    /// account's transaction, ERC-20 payment or permit with a given nonce, whichever request asks for it.
+    /// effect that any request can ask for: an account's transaction, ERC-20 payment or permit with a given nonce, or
+    /// the spending of a Bitcoin output.
     pub exclusion_key: Digest,
     /// The request that makes the reservation.
     pub request: RequestId,

@@ -125,21 +125,27 @@ impl BucketLedger {
         if issued_at < blocked_until(self.pruned_before, reservation.window_ms) {
             return Err(ReservationConflict::Pruned);
         }
+
+        // This is the rule that makes a limit hold: no unit goes to two claimants within a horizon (invariant 19).
         let first_conflict =
             |range: &Interval| self.conflicts(*range, claimant, issued_at, reservation.window_ms).next();
         if let Some(conflict) = reservation.intervals.iter().find_map(first_conflict) {
             return Err(ReservationConflict::Overlap(conflict));
         }
+
         if self.exceeds_lowered_limit(claimant, issued_at, reservation.window_ms, reservation.max, reservation.amount())
         {
             return Err(ReservationConflict::LimitLowered);
         }
+
+        // A claimant that asks for the same ranges again only extends the time for which it holds them.
         let own_reservations = || self.index.by_claimant(claimant).filter(|v| v.claimant == *claimant);
         if let Some(existing) = own_reservations().find(|v| v.intervals == reservation.intervals) {
             let first = existing.first_issued_at.min(issued_at);
             let last = existing.last_issued_at.max(issued_at);
             return Ok(VotedReservation { first_issued_at: first, last_issued_at: last, ..existing.clone() });
         }
+
         if own_reservations().count() >= RESERVATIONS_MAX {
             return Err(ReservationConflict::TooMany);
         }
