@@ -55,6 +55,7 @@ fn reserve_in_bucket(
     let existing = claimant_reservations(c, &bucket, &claimant.exclusion_key)?;
     let mut ranges = overlapping_ranges(c, claimant, reservation, bucket_totals.size_class_mask)?;
     let range_beyond_max = range_beyond_max(c, claimant, reservation, issued_at, bucket_totals.size_class_mask)?;
+
     // The sum matters only if another reservation lies beyond the bucket's maximum, which means that the limit was
     // lowered.
     let sum = match range_beyond_max {
@@ -62,12 +63,17 @@ fn reserve_in_bucket(
         None => 0,
     };
     ranges.extend(range_beyond_max);
+
+    // This check enforces the limit. It runs in the vote's transaction, so a refusal also undoes the vote
+    // (invariant 19).
     let relevant = group_ranges(ranges).into_iter().chain(existing.iter().cloned()).collect();
     let mut state = BucketLedger::partial(bucket_totals.pruned_before, relevant, sum);
     let voted = rules::check_reservation(&state, claimant, reservation, issued_at)?;
+
     put(c, &bucket, claimant, &voted)?;
     let BucketTotals { size_class_mask: sizes, reserved, .. } = bucket_totals.with_reservation(&existing, &voted);
     state.record(voted, reservation.window_ms());
+
     let pruned_before = state.pruned_before();
     let reserved = totals::prune(c, &bucket, pruned_before, reserved)?;
     put_totals(c, &bucket, BucketTotals { pruned_before, size_class_mask: sizes, reserved })
