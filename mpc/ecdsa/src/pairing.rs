@@ -157,7 +157,7 @@ impl Pairing {
     /// Checks the peer's extension as Alice.
     ///
     /// INVARIANT: the lock is held from the question whether the pairing is alive until a failure has destroyed it.
-    /// Parallel sessions therefore cannot each test a guess about Δ (section 8.1, invariant 5).
+    /// Parallel sessions therefore cannot each test a guess about Δ (sections 8.1 and 11).
     pub(crate) fn receive_extension(
         &self,
         session: &Digest,
