@@ -2,7 +2,7 @@
 //! concurrency, survive every kill, and can be verified from the audit logs.
 
 use crate::freezes::{freeze, unfreeze};
-use crate::harness::cluster::{Cluster, ClusterSpec};
+use crate::harness::cluster::{Cluster, ClusterSpec, NODE_1, NODE_2};
 use crate::harness::raw;
 use crate::harness::requests::*;
 use crate::harness::states::wait_key_active;
@@ -257,9 +257,10 @@ async fn crash_at(cluster: &mut Cluster, victim: usize, failpoint: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s_3_3_home_node_killed_around_vote_certificate_or_operation_charges_the_limit_once() {
     let mut cluster = start_with_limits().await;
-    jwt(&cluster, 0).await;
+    let home = NODE_1;
+    jwt(&cluster, home).await;
     for failpoint in ["vote.after", "release.before", "release.after", "complete.before"] {
-        crash_at(&mut cluster, 0, failpoint).await;
+        crash_at(&mut cluster, home, failpoint).await;
     }
     assert_eq!(remaining_budget(&cluster.client("payouts-1")).await, 1);
     verify_audit_logs(&cluster).await;
@@ -268,9 +269,11 @@ async fn s_3_3_home_node_killed_around_vote_certificate_or_operation_charges_the
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s_3_3_voter_killed_around_its_vote_charges_the_limit_once() {
     let mut cluster = start_with_limits().await;
-    jwt(&cluster, 0).await;
+    let home = NODE_1;
+    let voter = NODE_2;
+    jwt(&cluster, home).await;
     for failpoint in ["concur.before", "concur.after"] {
-        crash_at(&mut cluster, 1, failpoint).await;
+        crash_at(&mut cluster, voter, failpoint).await;
     }
     assert_eq!(remaining_budget(&cluster.client("payouts-1")).await, 3);
     verify_audit_logs(&cluster).await;

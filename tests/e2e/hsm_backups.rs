@@ -6,7 +6,7 @@ pub mod restore;
 
 use crate::harness::admins;
 use crate::harness::cards::{self, *};
-use crate::harness::cluster::Cluster;
+use crate::harness::cluster::{Cluster, NODE_1};
 use crate::harness::custody::{backup_dir, recovery_share_args};
 use crate::harness::requests::{create_hsm, in_hsm_of, key, reason, sign};
 use crate::harness::sinks;
@@ -142,7 +142,7 @@ async fn nothing_is_answered_or_wrapped_without_its_backup(cluster: &mut Cluster
     let there = cluster.file(&backup_dir(0));
     let unreachable = cluster.file("away");
     // The node stores version 3 and dies before backing it up. Then the backup directory disappears.
-    crash_at(cluster, 0, "rotate.after", async |client| {
+    crash_at(cluster, NODE_1, "rotate.after", async |client| {
         vault::change(&client, "vault", KekChange::Rotate).await.unwrap_err();
         std::fs::rename(&there, &unreachable).unwrap();
     })

@@ -1,6 +1,6 @@
 //! The lifecycle of KEK versions from creation to destruction, with nodes killed at every durable write.
 
-use crate::harness::cluster::Cluster;
+use crate::harness::cluster::{Cluster, NODE_1};
 use crate::harness::requests::*;
 use crate::harness::vault::*;
 use crate::harness::wait::wait_until;
@@ -99,7 +99,7 @@ async fn s_3_3_home_node_killed_at_any_durable_write_has_one_kek_and_one_outcome
     for failpoint in ["name.before", "name.after", "activate.before", "activate.after"] {
         let name = format!("kek-{}", failpoint.replace('.', "-"));
         let intent = client.sign_intent(RequestParams::create_kek(key(&name), home(0))).unwrap();
-        crash_at(&mut cluster, 0, failpoint, async |node| node.create_kek(&intent).await.unwrap_err()).await;
+        crash_at(&mut cluster, NODE_1, failpoint, async |node| node.create_kek(&intent).await.unwrap_err()).await;
         let created = client.create_kek(&intent).await.unwrap().kek;
         let again = client.create_kek(&intent).await.unwrap().kek;
         assert_eq!(
@@ -115,7 +115,7 @@ async fn s_3_3_home_node_killed_at_any_durable_write_has_one_kek_and_one_outcome
         let id = RequestId([n; 16]);
         let (params, plain) = wrap_request(&client, name, id, failpoint.as_bytes());
         let intent = client.sign_intent(params).unwrap();
-        crash_at(&mut cluster, 0, failpoint, async |node| node.wrap(&intent, &plain).await.unwrap_err()).await;
+        crash_at(&mut cluster, NODE_1, failpoint, async |node| node.wrap(&intent, &plain).await.unwrap_err()).await;
         let stored = cluster.at(0).request(id).await;
         match failpoint {
             // Neither the request ID reservation nor the permit's audit log entry was stored.
@@ -127,7 +127,7 @@ async fn s_3_3_home_node_killed_at_any_durable_write_has_one_kek_and_one_outcome
         assert_eq!(unwrap_blob(&client, name, &wrapped.blob).await, failpoint.as_bytes());
         // An unwrap interrupted before its response succeeds on retry, and is logged once.
         let intent = client.sign_intent(RequestParams::unwrap(key(name), ledger(), &wrapped.blob)).unwrap();
-        crash_at(&mut cluster, 0, failpoint, async |node| {
+        crash_at(&mut cluster, NODE_1, failpoint, async |node| {
             node.unwrap(&intent, &wrapped.blob).await.map(drop).unwrap_err();
         })
         .await;
@@ -138,7 +138,7 @@ async fn s_3_3_home_node_killed_at_any_durable_write_has_one_kek_and_one_outcome
     }
     for (number, failpoint) in (2..).zip(["rotate.before", "rotate.after"]) {
         let intent = client.sign_intent(RequestParams::change_kek(key(name), KekChange::Rotate)).unwrap();
-        crash_at(&mut cluster, 0, failpoint, async |node| node.change_kek(&intent).await.unwrap_err()).await;
+        crash_at(&mut cluster, NODE_1, failpoint, async |node| node.change_kek(&intent).await.unwrap_err()).await;
         assert_eq!(client.change_kek(&intent).await.unwrap().version.number, KekNumber(number), "{failpoint}");
         assert_eq!(client.kek(&key(name)).await.unwrap().versions.len(), number as usize, "{failpoint}");
     }
@@ -154,7 +154,7 @@ async fn interrupted_destruction_completes_at_the_next_start() {
     for (number, failpoint) in (1..).zip(places) {
         let blob = wrap(&client, "vault", failpoint.as_bytes()).await.unwrap().blob;
         change(&client, "vault", KekChange::Rotate).await.unwrap();
-        crash_at(&mut cluster, 0, failpoint, async |node| {
+        crash_at(&mut cluster, NODE_1, failpoint, async |node| {
             // A slow node reaches the failpoint before it sends the response. Its death shows that it accepted the
             // request.
             let outcome = change(&node, "vault", KekChange::Destroy(KekNumber(number), 1)).await;
